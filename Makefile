@@ -257,7 +257,7 @@ fuzz: $(VENV)/.installed-test
 
 migrate-faults: $(VENV)/.installed-test bytecode $(PEERS)/.built releases
 	$(BIN)/python -m tests.migrate.guarantees --upstream $(MIGRATE)
-	$(BIN)/python -m tests.migrate.replace.faults $(MIGRATE)
+	$(BIN)/python -m tests.migrate.methods.replace.faults $(MIGRATE)
 
 .PHONY: migrate-mutations
 migrate-mutations: $(VENV)/.installed-test bytecode
@@ -266,11 +266,11 @@ migrate-mutations: $(VENV)/.installed-test bytecode
 migrate-bench: $(VENV)/.installed-test bytecode $(PEERS)/.built releases
 	@mkdir -p build
 	$(BIN)/python -m tests.migrate.bench $(MIGRATE)
-	$(BIN)/python -m tests.migrate.replace.bench $(MIGRATE)
+	$(BIN)/python -m tests.migrate.methods.replace.bench $(MIGRATE)
 	$(BIN)/python -m tests.migrate.bench_load
-	$(BIN)/python -m tests.migrate.move.bench
+	$(BIN)/python -m tests.migrate.methods.move.bench
 	$(BIN)/python -m tests.migrate.held_clients.bench
-	$(BIN)/python -m tests.migrate.move.bench_replication
+	$(BIN)/python -m tests.migrate.methods.move.bench_replication
 
 .PHONY: exploration
 exploration: $(VENV)/.installed-test backup-peers build/helm/bin/helm

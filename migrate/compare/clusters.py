@@ -18,9 +18,9 @@ from pyetcd.remote_cluster.client import RANGE, ClusterClient
 from pyetcd.remote_cluster.leases import describe_leases, lease_ids
 from pyetcd.remote_cluster.pages import read_pages
 
-from ..compare.users import users_and_roles
 from .diff import MAX_SAMPLES, Diff
 from .named_items import find_differences, lasting_differences
+from .users import users_and_roles
 
 PROGRESS_KEYS = 500
 LEASE_BATCH = 1000

@@ -17,7 +17,7 @@ from pyetcd.remote_cluster.client import ClusterClient, error_message, is_compac
 from pyetcd.remote_cluster.pages import read_pages
 
 from ..mirror_interface import MirrorMember, Replica
-from ..replication.compaction_sync import sync_compaction
+from ..source.compaction_sync import sync_compaction
 from .diff import Diff, compare_next_page
 
 HASH_KV = "/etcdserverpb.Maintenance/HashKV"

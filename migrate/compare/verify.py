@@ -20,7 +20,7 @@ from pyetcd.remote_cluster.supervised_thread import RETRY_INTERVAL_SECONDS, Supe
 
 from ..background_task_names import VERIFICATION_FILE
 from ..errors import MigrateError
-from ..state_file import VERIFY_JSON, StateFile
+from ..state.state_file import VERIFY_JSON, StateFile
 from .diff import Diff
 
 SAVE_INTERVAL_SECONDS = 1.0  # interval for saving the progress

@@ -11,8 +11,8 @@ from pyetcd.remote_cluster.client import ANONYMOUS, ClusterClient
 from pyetcd.remote_cluster.errors import ClusterError, ClusterUnavailable
 from pyetcd.remote_cluster.recent_errors import describe_error
 
-from ..source_membership import read_members
-from ..states import SourceMember
+from ..source.membership import read_members
+from ..state.states import SourceMember
 from .clusters import compare_keys
 from .hashes import equal_hashes
 

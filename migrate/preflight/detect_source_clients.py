@@ -19,7 +19,7 @@ from pyetcd.remote_cluster.client import CLIENT_VERSION, ClusterClient
 from pyetcd.remote_cluster.leases import describe_leases, lease_ids
 
 from ..compare.diff import format_key
-from ..ui.formatting import format_count, format_list
+from ..formatting import format_count, format_list
 from .source_metrics import Counters, MemberMetrics
 
 MIN_SECONDS, MAX_SECONDS = 2.0, 6.0  # The length of an observation.

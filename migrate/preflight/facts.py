@@ -16,8 +16,8 @@ from pyetcd.remote_cluster.metrics import samples
 from pyetcd.remote_cluster.recent_errors import describe_error
 
 from ..errors import MigrateError
-from ..replace.member_http_client import fetch_argv
-from ..source_membership import list_members
+from ..source.member_http_client import fetch_argv
+from ..source.membership import list_members
 from .detect_source_clients import SourceUsage, observe_usage
 from .tls_comparison import read_tls_flags
 

@@ -13,7 +13,7 @@ from urllib.parse import urlsplit
 
 from pyetcd.memory_sizing import estimate_memory, memory_limit, value_cache_limit
 
-from ..ui.formatting import format_size
+from ..formatting import format_size
 from .context import Context
 from .results import BLOCKER, OK, WARNING, Finding
 

@@ -12,7 +12,7 @@ from .target_checks import MoveContext
 
 SAMPLE_SECONDS = 1.0
 ROUND_TRIPS = 5
-# These two constants approximate the results of tests/migrate/move/bench_replication.py on two cores.
+# These two constants approximate the results of tests/migrate/methods/move/bench_replication.py on two cores.
 SECONDS_PER_TRANSACTION = 0.002
 TRANSACTIONS_PER_ROUND_TRIP = 12
 

@@ -18,11 +18,11 @@ from pyetcd.remote_cluster.leases import describe_leases, lease_ids
 from pyetcd.remote_cluster.snapshot import SNAPSHOT
 from pyetcd.remote_cluster.versions import parse_version
 
-from ..copy.range_copy import require_complete_listing
-from ..cutover.fences import ROOT, own_user
-from ..cutover.migration_lock import COMPLETED_PREFIX, LOCK_PREFIX, lock_held_message
-from ..source_membership import address_of
-from ..ui.formatting import format_size
+from ..fencing.fences import ROOT, own_user
+from ..fencing.migration_lock import COMPLETED_PREFIX, LOCK_PREFIX, lock_held_message
+from ..formatting import format_size
+from ..source.membership import address_of
+from ..source.range_copy import require_complete_listing
 from .context import Context
 from .detect_source_clients import fence_effect
 from .facts import ClusterFacts

@@ -14,7 +14,7 @@ from pyetcd.remote_cluster.client import ClusterClient
 from pyetcd.remote_cluster.metrics import samples
 
 from ..errors import MigrateError
-from ..source_membership import list_members
+from ..source.membership import list_members
 
 STARTED, HANDLED = "grpc_server_started_total", "grpc_server_handled_total"
 REQUESTS, SERVER_ID = "etcd_server_client_requests_total", "etcd_server_id"

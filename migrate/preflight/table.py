@@ -1,12 +1,12 @@
 """The table of preflight checks, with the severity of each check for each method and step.
 
-A rolling replacement has its own rows, in ``replace/check_table.py``.
+A rolling replacement has its own rows, in ``methods/replace/check_table.py``.
 
 A check reports a problem as a warning or as a blocker. The severity is the highest level that a step accepts from that
 check, so the severity WARNING turns a blocker into a warning. A step without a severity does not run the check.
 
-Conditions that change by the second, such as lag and health, are monitored instead (``cutover/preconditions.py`` and
-``replace/steps.py``).
+Conditions that change by the second, such as lag and health, are monitored instead (``switch/preconditions.py`` and
+``methods/replace/steps.py``).
 """
 
 from __future__ import annotations

@@ -19,14 +19,14 @@ from pyetcd.remote_cluster.versions import parse_version
 from ..compare.clusters import compare_auth
 from ..compare.hashes import equal_hashes
 from ..compare.voters import compare_voters
-from ..copy.range_copy import require_complete_listing
-from ..reverse.cluster_relation import may_be_same_cluster, same_cluster_error
-from ..reverse.new_target import examine_target, require_not_kine
-from ..reverse.origin import count_keys, read_keys
-from ..reverse.remote_origin import RemoteOrigin
-from ..reverse.revision_floor import MAX_PADDING
-from ..source_membership import list_members
-from ..ui.formatting import format_size
+from ..engine.cluster_relation import may_be_same_cluster, same_cluster_error
+from ..engine.new_target import examine_target, require_not_kine
+from ..engine.origin import count_keys, read_keys
+from ..engine.remote_origin import RemoteOrigin
+from ..engine.revision_floor import MAX_PADDING
+from ..formatting import format_size
+from ..source.membership import list_members
+from ..source.range_copy import require_complete_listing
 from .context import Context
 from .facts import ClusterFacts
 from .machine_checks import sufficient_quota

@@ -9,8 +9,8 @@ from contextlib import suppress
 
 from pyetcd.remote_cluster.compaction import is_revision_compacted
 
-from ..reverse.origin import read_key
-from ..ui.formatting import format_size
+from ..engine.origin import read_key
+from ..formatting import format_size
 from .facts import UNKNOWN, ClusterFacts
 from .results import OK, WARNING, Finding
 from .target_checks import MoveContext, if_usable

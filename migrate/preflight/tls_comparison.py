@@ -11,8 +11,8 @@ import grpc
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.client import STATUS, AccessSettings, ClusterClient
 
-from ..replace.member_http_client import fetch_argv
-from ..source_membership import host_of
+from ..source.member_http_client import fetch_argv
+from ..source.membership import host_of
 from .results import WARNING, Finding
 
 TLSFlags = Mapping[str, str]

@@ -13,11 +13,11 @@ from pyetcd.remote_cluster.recent_errors import describe_error
 from pyetcd.remote_cluster.supervised_thread import run_or_retry_later
 
 from ..background_task_names import SAVE_STATE
-from ..cutover.operation_mutex import OperationLock
-from ..cutover.options import CutoverOptions, Direction
 from ..errors import MigrateError
-from ..states import State
-from .pause import Pause
+from ..fencing.pause import Pause
+from ..state.operation_mutex import OperationLock
+from ..state.states import State
+from .options import CutoverOptions, Direction
 from .routing import Router
 from .sides import Side
 from .streams import Stream

@@ -20,11 +20,12 @@ from pyetcd.remote_cluster.recent_errors import EXPECTED_ERRORS, describe_error
 from pyetcd.remote_cluster.versions import RENEWAL_PERMISSIONS
 
 from ..compare.clusters import read_auth
-from ..cutover.fences import READ, ROOT, own_user
-from ..cutover.migration_lock import LOCK_PREFIX
-from ..cutover.options import CutoverOptions
-from ..cutover.preconditions import Inspection
+from ..engine.handover import name_keys
+from ..engine.ownership import read_history
 from ..errors import MigrateError
+from ..fencing.fences import READ, ROOT, own_user
+from ..fencing.migration_lock import LOCK_PREFIX
+from ..fencing.pause import Pause
 from ..preflight.detect_source_clients import (
     MAX_LEASES,
     MAX_SECONDS,
@@ -35,10 +36,9 @@ from ..preflight.detect_source_clients import (
     observe_usage,
 )
 from ..preflight.source_metrics import Counters, MemberMetrics
-from ..reverse.handover import name_keys
-from ..reverse.ownership import read_history
-from ..source_membership import address_of, read_members
-from .pause import Pause
+from ..source.membership import address_of, read_members
+from .options import CutoverOptions
+from .preconditions import Inspection
 
 ACCEPT = "To accept lost writes and locks with two holders, pass --accept-unfenced-clients"
 REMEDY = f"Hold these clients with --hold-command and --route-command, or stop them first. {ACCEPT}"

@@ -16,12 +16,12 @@ from pyetcd.remote_cluster.recent_errors import ErrorTracker, describe_error
 from pyetcd.remote_cluster.supervised_thread import SupervisedThread
 
 from ..background_task_names import ROUTE, SAVE_STATE
-from ..cutover.options import CutoverOptions
-from ..cutover.run_fence_command import run_command
 from ..errors import MigrateError
-from ..state_file import StateFile
-from ..states import PRIMARY_STATES, Routing
-from .pause import Pause
+from ..fencing.pause import Pause
+from ..fencing.run_fence_command import run_command
+from ..state.state_file import StateFile
+from ..state.states import PRIMARY_STATES, Routing
+from .options import CutoverOptions
 
 ROUTE_SECONDS = 30.0
 GRACE_SECONDS = 3.0  # How long a command may continue after an interrupt.

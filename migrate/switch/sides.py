@@ -11,16 +11,16 @@ import grpc
 from pyetcd.remote_cluster.client import ClusterClient
 from pyetcd.remote_cluster.leases import describe_leases
 
-from ..cutover.fence_removal import ActiveFence
-from ..cutover.fences import make_fence
-from ..cutover.options import CutoverOptions
-from ..cutover.preconditions import Inspection
+from ..engine.leases import renew_leases
 from ..errors import MigrateError
+from ..fencing.fence_removal import ActiveFence
+from ..fencing.fences import make_fence
+from ..fencing.pause import Pause
 from ..preflight.source_checks import KINE_WARNING
-from ..replication.lag import LagTracker
-from ..reverse.leases import renew_leases
-from ..states import State
-from .pause import Pause
+from ..source.lag import LagTracker
+from ..state.states import State
+from .options import CutoverOptions
+from .preconditions import Inspection
 from .remaining_clients import REMEDY, RemainingClients, written_keys
 
 EXPIRY_WAIT_SECONDS = 5.0  # longer than a lease in its last second takes to be revoked

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import Any, Protocol
 
-from ..cutover.options import CutoverOptions
-from ..reverse.engine import Engine
-from ..reverse.handover import hand_over, require_accepted, review_switch
-from ..reverse.leases import RENEWAL_BATCH
-from ..states import State
-from .pause import Pause
+from ..engine.engine import Engine
+from ..engine.handover import hand_over, require_accepted, review_switch
+from ..engine.leases import RENEWAL_BATCH
+from ..fencing.pause import Pause
+from ..state.states import State
+from .options import CutoverOptions
 
 
 class Stream(Protocol):

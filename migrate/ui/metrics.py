@@ -14,8 +14,8 @@ from prometheus_client import CollectorRegistry, generate_latest
 from prometheus_client.metrics_core import CounterMetricFamily, GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
-from ..states import State
-from ..status import RunningMigration, build_status
+from ..runner.status import RunningMigration, build_status
+from ..state.states import State
 
 GAUGES: dict[str, tuple[str, Callable[[dict[str, Any]], Any]]] = {
     "revision": ("Latest revision that the mirror has on disk.", lambda s: s.get("revision")),

@@ -9,7 +9,7 @@ from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Any
 
 from ..errors import MigrateError
-from .formatting import format_copy
+from ..formatting import format_copy
 
 if TYPE_CHECKING:
     from rich.progress import Progress

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import partial
 from typing import Any
 
-from .formatting import (
+from ..formatting import (
     format_copy,
     format_count,
     format_duration,

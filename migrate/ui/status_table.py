@@ -11,7 +11,7 @@ from rich.progress_bar import ProgressBar
 from rich.table import Table
 from rich.text import Text
 
-from .formatting import format_copy, format_duration, format_verification, sparkline
+from ..formatting import format_copy, format_duration, format_verification, sparkline
 from .terminal import add_stall_rows, add_warning_rows, grid, stall_lines, state
 
 LAGS = 60

@@ -19,7 +19,7 @@ from rich.live import Live
 from rich.table import Table
 from rich.text import Text
 
-from .formatting import format_duration, stall_name
+from ..formatting import format_duration, stall_name
 
 SECONDS = 0.5  # interval between updates
 StatusSource = Callable[[], dict[str, Any]]

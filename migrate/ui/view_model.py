@@ -7,10 +7,10 @@ from collections.abc import Mapping
 from functools import partial
 from typing import Any
 
-from ..cutover.options import CutoverOptions
-from ..cutover.preconditions import VERIFY
-from ..states import State
-from ..status import RunningMigration, build_status
+from ..runner.status import RunningMigration, build_status
+from ..state.states import State
+from ..switch.options import CutoverOptions
+from ..switch.preconditions import VERIFY
 from .actions import FENCES, MIGRATION_ACTIONS, ActionRunner, CommandHandler
 from .metrics import render_migration_metrics
 from .page import live_page

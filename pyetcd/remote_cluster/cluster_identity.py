@@ -94,7 +94,7 @@ class ClusterIdentity:
         self.cluster_id = int(record["id"], 16) if record else None
         self.client.set_discovered(record.get("members", ()))
         self.revision = int(record.get("revision", 0))  # the cluster has reached at least this revision
-        # Earlier versions saved these entries here, and migrate/reverse/destination.py still needs them.
+        # Earlier versions saved these entries here, and migrate/engine/destination.py still needs them.
         self._earlier_entries = {name: record[name] for name in ("written", "strays") if name in record}
         self.fingerprint = ClusterFingerprint(
             {bytes.fromhex(key): revision for key, revision in record.get("changes", ())}

@@ -24,8 +24,8 @@ SECONDS = 1200
 CHANGED_AT = 700
 START = 1_797_328_800_000  # 2026-12-15 10:00 UTC
 FROM_TESTS = {
-    "migration-ui.png": ("tests/migrate/test_web_ui.py", "ready-1100.png"),
-    "replacement-ui.png": ("tests/migrate/replace/test_progress_display.py", "replacing-1100.png"),
+    "migration-ui.png": ("tests/migrate/ui/test_web_ui.py", "ready-1100.png"),
+    "replacement-ui.png": ("tests/migrate/methods/replace/test_progress_display.py", "replacing-1100.png"),
 }
 """The browser tests that save a screenshot during a real migration, and the names of their files."""
 

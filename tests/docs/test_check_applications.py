@@ -6,7 +6,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from pyetcd.migrate.plan import Plan
+from pyetcd.migrate.preflight.plan import Plan
 
 from tests.compat.replay.scenarios import kubernetes
 from tests.doc_pages import blocks

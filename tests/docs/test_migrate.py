@@ -17,8 +17,8 @@ from pyetcd.launch.ports import free_port
 from tests.doc_pages import blocks
 from tests.docs.shell import commands, run, run_on_free_ports
 from tests.migrate.held_clients.holding_proxy import SCRIPT, require_haproxy
+from tests.migrate.methods.replace.test_secured import member_flags
 from tests.migrate.migration_process import RELAXED_LIMITS, upstream_server
-from tests.migrate.replace.test_secured import member_flags
 from tests.servers import UPSTREAM_ETCD
 from tests.upstream_tools import require_raft_extension, require_tool
 
@@ -162,7 +162,7 @@ def kill_members(data_dir: Path) -> None:
                 os.kill(int(process.name), signal.SIGKILL)
 
 
-@pytest.mark.all  # tests/migrate/replace covers the same commands.
+@pytest.mark.all  # tests/migrate/methods/replace covers the same commands.
 @pytest.mark.parametrize("to_etcd", [False, True], ids=["pyetcd", "upstream etcd"])
 def test_commands_in_the_guide_replace_all_members_and_then_restore_the_original_members(
     tmp_path: Path, to_etcd: bool

@@ -8,8 +8,8 @@ from contextlib import closing
 
 import pytest
 
+from tests.migrate.methods.move.move_process import Move
 from tests.migrate.migration_process import Mirror, run_subcommand, upstream_server
-from tests.migrate.move.move_process import Move
 from tests.servers import command_under_test, etcdctl
 from tests.upstream_tools import ROOT, TOOLS_DIRECTORY, skip_or_fail
 

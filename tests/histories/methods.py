@@ -11,9 +11,9 @@ from pyetcd.pb import rpc_pb2 as rpc
 from tests.clusters.cluster import eventually
 from tests.histories.cluster import FLAGS, PATIENCE, AgedCluster, program
 from tests.histories.events import History
+from tests.migrate.methods.move.move_process import Move
+from tests.migrate.methods.replace.harness import ReplaceCommand, command_lines
 from tests.migrate.migration_process import Mirror, run_subcommand
-from tests.migrate.move.move_process import Move
-from tests.migrate.replace.harness import ReplaceCommand, command_lines
 from tests.servers import command_under_test
 from tests.upstream_tools import require_tool
 

@@ -10,8 +10,8 @@ from pyetcd.pb import rpc_pb2 as rpc
 from tests.clusters.cluster import eventually
 from tests.histories import methods
 from tests.histories.cluster import AgedCluster, patiently
-from tests.migrate.move.move_process import Move
-from tests.migrate.replace.harness import Load
+from tests.migrate.methods.move.move_process import Move
+from tests.migrate.methods.replace.harness import Load
 from tests.migrate.workload import Client, Writer
 
 pytestmark = pytest.mark.all

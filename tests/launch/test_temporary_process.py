@@ -29,10 +29,10 @@ sys.stdin.read()
 """
 MEMBER_SETTINGS = "WAL_DIR DATA_DIR CONFIG_FILE NAME LOG_OUTPUTS LISTEN_METRICS_URLS DISCOVERY_SRV FUTURE_SETTING"
 DIRECT_POPEN = {
-    "migrate/replace/identify_program.py": "It waits for --version, which runs in the environment of a member.",
+    "migrate/methods/replace/identify_program.py": "It waits for --version, which runs in the environment of a member.",
     "pyetcd/launch/temporary_process.py": "is the launcher",
-    "migrate/replace/launch.py": "starts members that must keep running",
-    "migrate/cutover/run_fence_command.py": "runs the user's command in the user's environment",
+    "migrate/methods/replace/launch.py": "starts members that must keep running",
+    "migrate/fencing/run_fence_command.py": "runs the user's command in the user's environment",
     "compat/record/session.py": "starts a process that exits when its input closes",
     "compat/replay/server_under_test/cleanup_process.py": "starts a process that exits when its input closes",
     "compat/applications/coredns/compatibility_checks.py": "runs inside a temporary process",

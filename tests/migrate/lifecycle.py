@@ -15,9 +15,9 @@ from typing import Any, NamedTuple
 
 import grpc
 import pytest
-from pyetcd.migrate.control_socket import NotRunning, send_command
-from pyetcd.migrate.state_file import StateFile
-from pyetcd.migrate.states import State
+from pyetcd.migrate.runner.control_socket import NotRunning, send_command
+from pyetcd.migrate.state.state_file import StateFile
+from pyetcd.migrate.state.states import State
 
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.migrate.cluster_contents import AUTH, alarms, capture_contents, people, write_sample_data

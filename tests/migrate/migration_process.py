@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from pyetcd.migrate.control_socket import NotRunning, send_command
+from pyetcd.migrate.runner.control_socket import NotRunning, send_command
 
 from tests.migrate.workload import Writer, until
 from tests.servers import LOW_BCRYPT_COST, UPSTREAM_ETCD, Server, command_under_test

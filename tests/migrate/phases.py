@@ -4,8 +4,8 @@ import shutil
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
-from pyetcd.migrate.control_socket import send_command
-from pyetcd.migrate.state_file import StateFile
+from pyetcd.migrate.runner.control_socket import send_command
+from pyetcd.migrate.state.state_file import StateFile
 
 from tests.migrate.workload import Client, until
 

@@ -7,14 +7,14 @@ from pathlib import Path
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from pyetcd.migrate.cutover.options import CutoverOptions
+from pyetcd.migrate.engine.operations import MAX_OPS, as_operations, merge_transactions
 from pyetcd.migrate.errors import MigrateError
-from pyetcd.migrate.plan import make_plan
-from pyetcd.migrate.replication import lag as lag_module
-from pyetcd.migrate.replication.lag import LagTracker
-from pyetcd.migrate.reverse.operations import MAX_OPS, as_operations, merge_transactions
-from pyetcd.migrate.state_file import StateFile
-from pyetcd.migrate.states import TRANSITIONS, State
+from pyetcd.migrate.preflight.plan import make_plan
+from pyetcd.migrate.source import lag as lag_module
+from pyetcd.migrate.source.lag import LagTracker
+from pyetcd.migrate.state.state_file import StateFile
+from pyetcd.migrate.state.states import TRANSITIONS, State
+from pyetcd.migrate.switch.options import CutoverOptions
 
 from pyetcd.cli.migrate.command import main
 from pyetcd.pb import kv_pb2 as kv

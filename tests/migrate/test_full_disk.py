@@ -9,8 +9,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from pyetcd.migrate.control_socket import NotRunning, send_command
 from pyetcd.migrate.errors import MigrateError
+from pyetcd.migrate.runner.control_socket import NotRunning, send_command
 
 from tests.migrate.migration_process import Mirror
 from tests.migrate.workload import Client, Writer, until

@@ -3,8 +3,8 @@
 from concurrent.futures import Future
 from contextlib import closing
 
-from pyetcd.migrate.replication.write_forwarding import WriteForwarder
-from pyetcd.migrate.state_file import StateFile
+from pyetcd.migrate.methods.mirror.replication.write_forwarding import WriteForwarder
+from pyetcd.migrate.state.state_file import StateFile
 
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.client import ClusterClient

@@ -1,4 +1,4 @@
-"""Range requests and responses are adapted to kine. tests/migrate/test_kine.py runs the real program."""
+"""Range requests and responses are adapted to kine. tests/migrate/methods/mirror/test_kine.py runs the real program."""
 
 from __future__ import annotations
 

@@ -3,8 +3,8 @@
 from contextlib import closing
 
 import pytest
-from pyetcd.migrate.source_membership import save_membership
-from pyetcd.migrate.state_file import StateFile
+from pyetcd.migrate.source.membership import save_membership
+from pyetcd.migrate.state.state_file import StateFile
 
 from pyetcd.remote_cluster.client import ClusterClient
 from pyetcd.remote_cluster.cluster_identity import ClusterIdentity

@@ -7,8 +7,8 @@ import grpc
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from pyetcd.migrate.reverse.leases import renew_leases
-from pyetcd.migrate.reverse.ownership import read_history
+from pyetcd.migrate.engine.leases import renew_leases
+from pyetcd.migrate.engine.ownership import read_history
 
 from pyetcd.grpc_client.response_parser import CallEnded
 from pyetcd.pb import rpc_pb2 as rpc

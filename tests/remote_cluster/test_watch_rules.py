@@ -4,8 +4,8 @@ from contextlib import suppress
 from unittest.mock import Mock
 
 import pytest
-from pyetcd.migrate.replication.lag import LagTracker
-from pyetcd.migrate.replication.watch_session import ReplicationSession
+from pyetcd.migrate.source.lag import LagTracker
+from pyetcd.migrate.source.watch_session import ReplicationSession
 
 from pyetcd.pb import mirror_pb2 as mirror
 from pyetcd.pb import rpc_pb2 as rpc

@@ -206,7 +206,7 @@ def test_there_are_no_circular_imports() -> None:
         ("pyetcd.server.server", "import signal"),
         ("pyetcd.member.member", "from pyetcd.migrate import plan"),
         ("pyetcd.conformance.execution.runner", "from pyetcd.state.mvcc import store"),
-        ("pyetcd.migrate.copy", "from pyetcd.conformance import runner"),
+        ("pyetcd.migrate.methods.mirror.copy", "from pyetcd.conformance import runner"),
         ("pyetcd.backup.restore_point", "from pyetcd.storage.bbolt.reader import BboltReader"),
         ("pyetcd.client.channels", "from pyetcd.go_compat import json"),
     ],

@@ -6,14 +6,14 @@ import sys
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
-from pyetcd.migrate.control_socket import send_command
-from pyetcd.migrate.state_file import StateFile
+from pyetcd.migrate.runner.control_socket import send_command
+from pyetcd.migrate.state.state_file import StateFile
 
 from tests.clusters.cluster import RELEASES, Cluster
 from tests.migrate.auth_client import User
+from tests.migrate.methods.replace.harness import ReplaceCommand
 from tests.migrate.migration_process import upstream_server
 from tests.migrate.phases import reach, saved_state
-from tests.migrate.replace.harness import ReplaceCommand
 from tests.migrate.workload import Client, until
 
 CRASHES = {
@@ -32,7 +32,7 @@ QUOTA = 3 << 30
 CRASHING_MAIN = """
 import os, sys
 from pyetcd_entry import main
-from pyetcd.migrate.state_file import StateFile
+from pyetcd.migrate.state.state_file import StateFile
 from pyetcd.remote_cluster.client import TXN, ClusterClient
 
 def crash_at(point):

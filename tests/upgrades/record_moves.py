@@ -9,10 +9,10 @@ import tempfile
 from contextlib import suppress
 from pathlib import Path
 
-from pyetcd.migrate.control_socket import RequestInterrupted, send_command
-from pyetcd.migrate.state_file import StateFile
+from pyetcd.migrate.runner.control_socket import RequestInterrupted, send_command
+from pyetcd.migrate.state.state_file import StateFile
 
-from tests.migrate.move.move_process import Move
+from tests.migrate.methods.move.move_process import Move
 from tests.migrate.workload import Client
 from tests.upgrades.migration_scenarios import crashing, export_servers, put_many
 from tests.upgrades.record_migrations import MIGRATIONS, _add

@@ -10,8 +10,8 @@ import shutil
 from pathlib import Path
 
 import pytest
-from pyetcd.migrate.state_file import StateFile
-from pyetcd.migrate.status import recorded_status
+from pyetcd.migrate.runner.status import recorded_status
+from pyetcd.migrate.state.state_file import StateFile
 
 from tests.upgrades.record import RECORDED
 

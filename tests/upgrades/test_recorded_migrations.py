@@ -4,8 +4,8 @@ from contextlib import closing
 from itertools import product
 
 import pytest
-from pyetcd.migrate.state_file import StateFile
-from pyetcd.migrate.states import StateRecord
+from pyetcd.migrate.state.state_file import StateFile
+from pyetcd.migrate.state.states import StateRecord
 
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.leases import REVOKE

@@ -8,8 +8,8 @@ from typing import Any
 from pyetcd.pb import rpc_pb2 as rpc
 
 from ...mirror_interface import MirrorMember
-from ...replication_direction import Replication
-from ...states import PRIMARY_STATES, State
+from ...state.states import PRIMARY_STATES, State
+from .replication_direction import Replication
 
 
 def mirror_fields(replication: Replication, state: State) -> Iterator[tuple[str, Any]]:

@@ -10,15 +10,15 @@ from pyetcd.remote_cluster.recent_errors import EXPECTED_ERRORS, describe_error
 
 from ...background_task_names import FINISH_OPERATION, MIRROR
 from ...compare.hashes import compare_hashes
-from ...cutover.options import CutoverOptions
+from ...engine.engine import Engine
 from ...errors import MigrateError
-from ...replication.compaction_sync import sync_compaction
-from ...replication_direction import Replication
-from ...reverse.engine import Engine
-from ...states import PRIMARY_STATES, State
-from ...switch.pause import Pause
+from ...fencing.pause import Pause
+from ...source.compaction_sync import sync_compaction
+from ...state.states import PRIMARY_STATES, State
+from ...switch.options import CutoverOptions
 from ...switch.sides import Side, renew_expiring
 from ...switch.streams import EngineStream, Stream
+from .replication_direction import Replication
 
 HASH_SECONDS = 0.25
 """If hashing takes longer than this, the hashes are compared before and after the write pause instead of during it."""

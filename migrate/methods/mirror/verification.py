@@ -12,9 +12,9 @@ from ...compare.hashes import compare_hashes
 from ...compare.named_items import Items, lasting_differences
 from ...compare.users import is_same_auth
 from ...compare.verify import Part, VerificationRunner
-from ...replication.auth_sync import AuthSync
-from ...replication.lease_sync import LeaseSync
-from ...state_file import StateFile
+from ...state.state_file import StateFile
+from .replication.auth_sync import AuthSync
+from .replication.lease_sync import LeaseSync
 
 
 class Verification(VerificationRunner):

@@ -9,14 +9,14 @@ from typing import Any
 from pyetcd.remote_cluster.client import RETRY_SECONDS
 from pyetcd.remote_cluster.recent_errors import EXPECTED_ERRORS
 
-from ...cutover.lost_source import source_condition
-from ...cutover.options import CutoverOptions
-from ...cutover.preconditions import Precondition, conditions_as_json, health_conditions, require_all
+from ...engine.leases import renew_leases
 from ...errors import MigrateError
-from ...move.link import Link
-from ...reverse.leases import renew_leases
-from ...state_file import StateFile
-from ...states import PRIMARY_STATES, State
+from ...state.state_file import StateFile
+from ...state.states import PRIMARY_STATES, State
+from ...switch.lost_source import source_condition
+from ...switch.options import CutoverOptions
+from ...switch.preconditions import Precondition, conditions_as_json, health_conditions, require_all
+from .link import Link
 
 LOST_SOURCE_SECONDS = 0.2
 BACKLOG_SECONDS = 3.0  # How long the backlog may make no progress before the rest of it is given up.

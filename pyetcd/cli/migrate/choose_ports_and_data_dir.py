@@ -16,9 +16,9 @@ from pathlib import Path
 
 from pyetcd.cli.migrate.config import config_file, effective_settings
 from pyetcd.migrate.errors import MigrateError
-from pyetcd.migrate.source_membership import address_of, known_endpoints, known_members
-from pyetcd.migrate.state_file import StateFile
-from pyetcd.migrate.states import PRIMARY_STATES, State
+from pyetcd.migrate.source.membership import address_of, known_endpoints, known_members
+from pyetcd.migrate.state.state_file import StateFile
+from pyetcd.migrate.state.states import PRIMARY_STATES, State
 from pyetcd.operations.config.initial_cluster import single_node_cluster
 from pyetcd.operations.config.raw_flag_values import Settings
 from pyetcd.operations.config.urls import parse_url

@@ -84,7 +84,7 @@ def _plan(args: argparse.Namespace, server_flags: list[str]) -> int:
     from pyetcd.cli.migrate.choose_ports_and_data_dir import choose_settings
     from pyetcd.cli.migrate.config import data_dir_problem, listen_urls, quiet_member_config, tls_flags
     from pyetcd.cli.migrate.find_migration import remove_leftover_fence
-    from pyetcd.migrate.plan import make_plan
+    from pyetcd.migrate.preflight.plan import make_plan
     from pyetcd.operations.config.raw_flag_values import FatalExit
     from pyetcd.remote_cluster.client import ClusterClient
 

@@ -77,8 +77,8 @@ def compare(args: argparse.Namespace) -> int:
 def _open(stack: ExitStack, urls: str, args: argparse.Namespace, option_prefix: str) -> ClusterClient:
     import grpc
 
-    from pyetcd.migrate.copy.range_copy import require_complete_listing
     from pyetcd.migrate.errors import MigrateError
+    from pyetcd.migrate.source.range_copy import require_complete_listing
     from pyetcd.remote_cluster.auth import is_access_denied
     from pyetcd.remote_cluster.client import ClusterClient
     from pyetcd.remote_cluster.endpoint_selection import connect

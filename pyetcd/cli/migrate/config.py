@@ -11,7 +11,7 @@ from pathlib import Path
 from pyetcd.errors import ConfigError, sentence
 from pyetcd.migrate.errors import MigrateError
 from pyetcd.migrate.preflight.tls_comparison import TLSFlags
-from pyetcd.migrate.state_file import StateFile
+from pyetcd.migrate.state.state_file import StateFile
 from pyetcd.operations.config.command_line import HelpRequested, UsageError, parse_command_line
 from pyetcd.operations.config.config import Config
 from pyetcd.operations.config.config_file import read_config_file

@@ -20,11 +20,11 @@ from pyetcd.cli.migrate.find_migration import (
     send_with_retry,
 )
 from pyetcd.cli.migrate.flags import CONSENTS
-from pyetcd.migrate.control_socket import NotRunning, RequestInterrupted, send_command, send_switch, stop_process
 from pyetcd.migrate.errors import MigrateError
-from pyetcd.migrate.state_file import StateFile
-from pyetcd.migrate.states import State
-from pyetcd.migrate.status import recorded_status
+from pyetcd.migrate.runner.control_socket import NotRunning, RequestInterrupted, send_command, send_switch, stop_process
+from pyetcd.migrate.runner.status import recorded_status
+from pyetcd.migrate.state.state_file import StateFile
+from pyetcd.migrate.state.states import State
 from pyetcd.migrate.ui import reports
 from pyetcd.migrate.ui.progress_bar import show_progress, verify_progress
 

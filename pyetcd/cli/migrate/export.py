@@ -19,10 +19,10 @@ def export(args: argparse.Namespace) -> int:
     import grpc
 
     from pyetcd.cli.migrate.config import lock_data_dir
-    from pyetcd.migrate.control_socket import ControlSocket
     from pyetcd.migrate.errors import MigrateError
-    from pyetcd.migrate.reverse.export import Export
-    from pyetcd.migrate.state_file import StateFile
+    from pyetcd.migrate.methods.export import Export
+    from pyetcd.migrate.runner.control_socket import ControlSocket
+    from pyetcd.migrate.state.state_file import StateFile
     from pyetcd.operations.logs.logger import Logger
     from pyetcd.remote_cluster.client import ClusterClient
     from pyetcd.remote_cluster.endpoint_selection import connect

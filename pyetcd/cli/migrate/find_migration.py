@@ -14,11 +14,11 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from pyetcd.migrate.control_socket import SOCKET_NAME, NotRunning, RequestInterrupted, send_command
-from pyetcd.migrate.cutover.unblock_source_after_crash import leftover_fence_message, unfence_source
 from pyetcd.migrate.errors import MigrateError
-from pyetcd.migrate.state_file import STATE_DIR, StateFile, TargetStateFile
-from pyetcd.migrate.states import PRIMARY_STATES, State
+from pyetcd.migrate.fencing.unblock_source_after_crash import leftover_fence_message, unfence_source
+from pyetcd.migrate.runner.control_socket import SOCKET_NAME, NotRunning, RequestInterrupted, send_command
+from pyetcd.migrate.state.state_file import STATE_DIR, StateFile, TargetStateFile
+from pyetcd.migrate.state.states import PRIMARY_STATES, State
 
 START_SECONDS = 60.0  # The maximum wait for a response from the process that holds the directory.
 PAUSE_SECONDS = 0.05

@@ -16,15 +16,15 @@ from threading import Thread
 from pyetcd.cli.migrate.config import lock_data_dir
 from pyetcd.cli.migrate.find_migration import command_for, primary_side, remove_leftover_fence
 from pyetcd.cli.migrate.terminal_output import LOG_FILE, RESUME, LogFile, indented, print_paragraphs
-from pyetcd.migrate.control_socket import CommandHandler, ControlSocket
-from pyetcd.migrate.cutover.unblock_source_after_crash import leftover_fence_message
 from pyetcd.migrate.errors import MigrateError
-from pyetcd.migrate.move.move import Move
-from pyetcd.migrate.move.options import MoveOptions
-from pyetcd.migrate.move.plan import make_move_plan
-from pyetcd.migrate.state_file import StateFile
-from pyetcd.migrate.states import State
-from pyetcd.migrate.status import build_status
+from pyetcd.migrate.fencing.unblock_source_after_crash import leftover_fence_message
+from pyetcd.migrate.methods.move.move import Move
+from pyetcd.migrate.methods.move.options import MoveOptions
+from pyetcd.migrate.methods.move.plan import make_move_plan
+from pyetcd.migrate.runner.control_socket import CommandHandler, ControlSocket
+from pyetcd.migrate.runner.status import build_status
+from pyetcd.migrate.state.state_file import StateFile
+from pyetcd.migrate.state.states import State
 from pyetcd.migrate.ui import reports
 from pyetcd.migrate.ui.progress_bar import copy_progress, show_progress, verify_progress
 from pyetcd.operations.logs.logger import Logger, LogOutput

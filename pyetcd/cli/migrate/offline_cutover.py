@@ -9,13 +9,13 @@ from typing import Any
 
 from pyetcd.cli.migrate.config import lock_data_dir, quiet_member_config, without_ports
 from pyetcd.cli.migrate.run_new_member import FinalTask, serve_mirror
-from pyetcd.migrate.cutover.forced_cutover import STEPS, loss_report, promote, state_condition
-from pyetcd.migrate.cutover.lost_source import source_condition
-from pyetcd.migrate.cutover.preconditions import conditions_as_json, require_all
 from pyetcd.migrate.errors import MigrateError
+from pyetcd.migrate.methods.mirror.forced_cutover import STEPS, loss_report, promote, state_condition
 from pyetcd.migrate.methods.move.promotion import promote_target
 from pyetcd.migrate.mirror_interface import MirrorMember
-from pyetcd.migrate.state_file import StateFile
+from pyetcd.migrate.state.state_file import StateFile
+from pyetcd.migrate.switch.lost_source import source_condition
+from pyetcd.migrate.switch.preconditions import conditions_as_json, require_all
 from pyetcd.operations.config.raw_flag_values import FatalExit
 from pyetcd.operations.logs.logger import Level, Logger
 from pyetcd.server.datadir.classify import MIGRATE_KINDS, MOVE_KINDS, classify_directory

@@ -16,18 +16,16 @@ from pyetcd.launch.polling import poll
 from pyetcd.launch.python_subprocess import python_module
 from pyetcd.migrate.errors import MigrateError
 from pyetcd.migrate.local_host import is_local_host
-from pyetcd.migrate.preflight.machine_checks import is_port_in_use
-from pyetcd.migrate.preflight.results import Finding
-from pyetcd.migrate.replace.finalize import mark_for_completion
-from pyetcd.migrate.replace.identify_program import identify
-from pyetcd.migrate.replace.launch import starts_here
-from pyetcd.migrate.replace.listen_addresses import with_listen_urls
-from pyetcd.migrate.replace.member_pairing import peer_host
-from pyetcd.migrate.replace.membership import MembershipClient
-from pyetcd.migrate.replace.membership_model import ClusterView, MemberPair, MemberView, StoredMembers
-from pyetcd.migrate.replace.new_member_command_line import ServerProgram, command_line, oldest_release
-from pyetcd.migrate.replace.plan import ReplacePlan, make_replace_plan
-from pyetcd.migrate.replace.server_flags import (
+from pyetcd.migrate.methods.replace.finalize import mark_for_completion
+from pyetcd.migrate.methods.replace.identify_program import identify
+from pyetcd.migrate.methods.replace.launch import starts_here
+from pyetcd.migrate.methods.replace.listen_addresses import with_listen_urls
+from pyetcd.migrate.methods.replace.member_pairing import peer_host
+from pyetcd.migrate.methods.replace.membership import MembershipClient
+from pyetcd.migrate.methods.replace.membership_model import ClusterView, MemberPair, MemberView, StoredMembers
+from pyetcd.migrate.methods.replace.new_member_command_line import ServerProgram, command_line, oldest_release
+from pyetcd.migrate.methods.replace.plan import ReplacePlan, make_replace_plan
+from pyetcd.migrate.methods.replace.server_flags import (
     chosen_quota,
     flags_for_rollback,
     merge_flags,
@@ -35,8 +33,10 @@ from pyetcd.migrate.replace.server_flags import (
     require_same_wal_dir,
     user_flags,
 )
-from pyetcd.migrate.replace.state_file import TO_PYETCD, TO_UPSTREAM, ReplacementState, resolve_pairs
-from pyetcd.migrate.replace.tls_settings import with_tls_settings
+from pyetcd.migrate.methods.replace.state_file import TO_PYETCD, TO_UPSTREAM, ReplacementState, resolve_pairs
+from pyetcd.migrate.methods.replace.tls_settings import with_tls_settings
+from pyetcd.migrate.preflight.machine_checks import is_port_in_use
+from pyetcd.migrate.preflight.results import Finding
 
 EXIT_SECONDS = 30.0
 

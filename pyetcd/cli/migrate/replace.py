@@ -17,7 +17,7 @@ from pyetcd.cli.migrate.replacement_status import connect_membership, show_statu
 from pyetcd.cli.migrate.restart_member import restart
 
 if TYPE_CHECKING:
-    from pyetcd.migrate.replace.replacement_loop import Replacement
+    from pyetcd.migrate.methods.replace.replacement_loop import Replacement
     from pyetcd.migrate.ui.server import WebServer
 
 FAILED = 1
@@ -57,7 +57,7 @@ def replace_members(arguments: Sequence[str]) -> int:
 
 def _plan(args: argparse.Namespace, server_flags: list[str]) -> int:
     from pyetcd.cli.migrate.prepare_replacement import prepare
-    from pyetcd.migrate.replace.state_file import read_replacement
+    from pyetcd.migrate.methods.replace.state_file import read_replacement
 
     record = read_replacement(Path(args.data_dir))
     plan = prepare(args, server_flags, record, connect_membership(args, record)).plan
@@ -72,7 +72,7 @@ def _rollback(args: argparse.Namespace, server_flags: list[str]) -> int:
 
 def _complete(args: argparse.Namespace, server_flags: list[str]) -> int:
     from pyetcd.migrate.errors import MigrateError
-    from pyetcd.migrate.replace.state_file import TO_PYETCD, read_replacement
+    from pyetcd.migrate.methods.replace.state_file import TO_PYETCD, read_replacement
 
     record = read_replacement(Path(args.data_dir))
     if record.runs_pyetcd or record.direction != TO_PYETCD:
@@ -88,12 +88,12 @@ def _run(args: argparse.Namespace, server_flags: list[str]) -> int:
     from pyetcd.cli.migrate.config import lock_data_dir
     from pyetcd.cli.migrate.prepare_replacement import prepare, server_program
     from pyetcd.migrate.background_task_names import IDENTIFIERS
-    from pyetcd.migrate.control_socket import CommandHandler, ControlSocket
     from pyetcd.migrate.errors import MigrateError
+    from pyetcd.migrate.methods.replace.launch import Launcher
+    from pyetcd.migrate.methods.replace.replacement_loop import Replacement
+    from pyetcd.migrate.methods.replace.state_file import read_replacement
     from pyetcd.migrate.preflight.results import WARNING
-    from pyetcd.migrate.replace.launch import Launcher
-    from pyetcd.migrate.replace.replacement_loop import Replacement
-    from pyetcd.migrate.replace.state_file import read_replacement
+    from pyetcd.migrate.runner.control_socket import CommandHandler, ControlSocket
     from pyetcd.migrate.ui.progress_bar import show_progress
     from pyetcd.remote_cluster.recent_errors import ErrorTracker
     from pyetcd.server.datadir.classify import REPLACE_KINDS
@@ -143,8 +143,8 @@ def _run(args: argparse.Namespace, server_flags: list[str]) -> int:
 
 
 def _start_web_ui(address: str, replacement: Replacement, data_dir: Path) -> WebServer:
-    from pyetcd.migrate.replace.web_ui import build_page_model
-    from pyetcd.migrate.state_file import STATE_DIR
+    from pyetcd.migrate.methods.replace.web_ui import build_page_model
+    from pyetcd.migrate.state.state_file import STATE_DIR
     from pyetcd.migrate.ui.server import WebServer
 
     return WebServer(address, build_page_model(replacement), data_dir / STATE_DIR, replacement.errors)
@@ -152,14 +152,14 @@ def _start_web_ui(address: str, replacement: Replacement, data_dir: Path) -> Web
 
 def _stop_running(data_dir: Path) -> None:
     """Stop any ``pyetcd migrate replace`` process that is using ``data_dir``, so that a rollback can begin."""
-    from pyetcd.migrate.control_socket import NotRunning, stop_process
+    from pyetcd.migrate.runner.control_socket import NotRunning, stop_process
 
     with suppress(NotRunning):
         stop_process(data_dir)
 
 
 def _stop(args: argparse.Namespace, _: list[str]) -> int:
-    from pyetcd.migrate.control_socket import stop_process
+    from pyetcd.migrate.runner.control_socket import stop_process
 
     stop_process(Path(args.data_dir))
     return 0

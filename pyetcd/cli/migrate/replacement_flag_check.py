@@ -11,10 +11,10 @@ from copy import deepcopy
 from pyetcd.cli.migrate.certificate_findings import certificate_findings
 from pyetcd.errors import ConfigError
 from pyetcd.migrate.errors import MigrateError
+from pyetcd.migrate.methods.replace.identify_program import MayBeIncomplete, is_wrapper, run_with_version_flag
+from pyetcd.migrate.methods.replace.new_member_command_line import ServerProgram
+from pyetcd.migrate.methods.replace.server_flags import PYETCD_ONLY, group_flags
 from pyetcd.migrate.preflight.results import Finding
-from pyetcd.migrate.replace.identify_program import MayBeIncomplete, is_wrapper, run_with_version_flag
-from pyetcd.migrate.replace.new_member_command_line import ServerProgram
-from pyetcd.migrate.replace.server_flags import PYETCD_ONLY, group_flags
 from pyetcd.operations.config.command_line import HelpRequested, UsageError, parse_command_line
 from pyetcd.operations.config.config import Config
 from pyetcd.operations.config.initial_cluster import parse_initial_cluster, verify_bootstrap

@@ -15,8 +15,8 @@ from typing import TYPE_CHECKING, Any
 from pyetcd.remote_cluster.connection_flags import access_from_args
 
 if TYPE_CHECKING:
-    from pyetcd.migrate.replace.membership import MembershipClient
-    from pyetcd.migrate.replace.state_file import ReplacementState
+    from pyetcd.migrate.methods.replace.membership import MembershipClient
+    from pyetcd.migrate.methods.replace.state_file import ReplacementState
 
 
 def connect_membership(args: argparse.Namespace, record: ReplacementState) -> MembershipClient:
@@ -25,7 +25,7 @@ def connect_membership(args: argparse.Namespace, record: ReplacementState) -> Me
     The client connects to the endpoints in the state file. If the file has none, the client uses the ``--from`` URLs.
     """
     from pyetcd.migrate.errors import MigrateError
-    from pyetcd.migrate.replace.membership import MembershipClient
+    from pyetcd.migrate.methods.replace.membership import MembershipClient
 
     endpoints = record.resolve_endpoints(args.source)
     if not endpoints:
@@ -37,7 +37,7 @@ def show_status(args: argparse.Namespace, _: list[str]) -> int:
     """Print the status once, or continuously with ``--watch``."""
     status = partial(_read_status, args)
     if args.watch:
-        from pyetcd.migrate.replace.status_display import ReplacementRenderer
+        from pyetcd.migrate.methods.replace.status_display import ReplacementRenderer
         from pyetcd.migrate.ui.terminal import watch
 
         watch(status, ReplacementRenderer(), args.json)
@@ -55,7 +55,7 @@ def show_status(args: argparse.Namespace, _: list[str]) -> int:
 
 
 def _read_status(args: argparse.Namespace) -> dict[str, Any]:
-    from pyetcd.migrate.control_socket import NotRunning, send_command
+    from pyetcd.migrate.runner.control_socket import NotRunning, send_command
 
     try:
         return send_command(Path(args.data_dir), "status", timeout=30)
@@ -66,8 +66,8 @@ def _read_status(args: argparse.Namespace) -> dict[str, Any]:
 def _status_from_cluster(args: argparse.Namespace) -> dict[str, Any]:
     """Build the status from the state file and from the cluster. Use this if no process is replacing members."""
     from pyetcd.migrate.errors import MigrateError
-    from pyetcd.migrate.replace.state_file import read_replacement
-    from pyetcd.migrate.replace.status import summary
+    from pyetcd.migrate.methods.replace.state_file import read_replacement
+    from pyetcd.migrate.methods.replace.status import summary
 
     record = read_replacement(Path(args.data_dir))
     if not record.pairs:

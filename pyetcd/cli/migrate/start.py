@@ -25,18 +25,18 @@ from pyetcd.cli.migrate.config import config_file, listen_urls, lock_data_dir, m
 from pyetcd.cli.migrate.run_new_member import FinalTask, serve_mirror
 from pyetcd.cli.shutdown_signals import exit_on_next_signal, terminate_after_close
 from pyetcd.cli.startup_error import report_fatal_exit
-from pyetcd.migrate.control_socket import CommandHandler, ControlSocket
-from pyetcd.migrate.cutover.unblock_source_after_crash import leftover_fence_message
 from pyetcd.migrate.errors import MigrateError
+from pyetcd.migrate.fencing.unblock_source_after_crash import leftover_fence_message
+from pyetcd.migrate.methods.mirror.migration import Migration
+from pyetcd.migrate.methods.mirror.one_time_copy import check_can_copy_once, remove_migration_state, verify_and_detach
 from pyetcd.migrate.methods.mirror.status import summarize_data
-from pyetcd.migrate.migration import Migration
-from pyetcd.migrate.one_time_copy import check_can_copy_once, remove_migration_state, verify_and_detach
-from pyetcd.migrate.options import MigrationOptions
 from pyetcd.migrate.preflight.machine_checks import DEFAULT_QUOTA, check_ports
 from pyetcd.migrate.preflight.results import OK
-from pyetcd.migrate.state_file import StateFile
-from pyetcd.migrate.states import PRIMARY_STATES, State, StateRecord
-from pyetcd.migrate.status import build_status
+from pyetcd.migrate.runner.control_socket import CommandHandler, ControlSocket
+from pyetcd.migrate.runner.status import build_status
+from pyetcd.migrate.state.options import MigrationOptions
+from pyetcd.migrate.state.state_file import StateFile
+from pyetcd.migrate.state.states import PRIMARY_STATES, State, StateRecord
 from pyetcd.migrate.ui.progress_bar import copy_progress, show_progress, verify_progress
 from pyetcd.migrate.ui.reports import format_verification_result, table
 from pyetcd.operations.config.config import Config

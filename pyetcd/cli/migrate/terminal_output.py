@@ -15,7 +15,7 @@ from typing import Any
 from pyetcd.cli.migrate.find_migration import command_for
 from pyetcd.command_line.redact_args import without_secrets
 from pyetcd.command_line.terminal import can_redraw
-from pyetcd.migrate.states import State
+from pyetcd.migrate.state.states import State
 from pyetcd.migrate.ui.reports import format_summary, paragraphs, table
 
 INTERRUPTED = 130  # The status that a shell reports after Ctrl-C.

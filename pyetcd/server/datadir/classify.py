@@ -173,7 +173,7 @@ def _has_unknown_files(directory: str, leftovers: re.Pattern[str]) -> bool:
 def _with_migration(found: DirClassification) -> DirClassification:
     """Return the data directory classification ``found``, updated to reflect any migration in that directory.
 
-    The function reads the migration's state file (see migrate/state_file.py and migrate/states.py).
+    The function reads the migration's state file (see migrate/state/state_file.py and migrate/state/states.py).
     """
     if found.kind is DirKind.EMPTY and os.path.exists(os.path.join(found.path, REPLACEMENT)):
         return found._replace(kind=DirKind.REPLACEMENT)

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from pyetcd.migrate.control_socket import send_command
+from pyetcd.migrate.runner.control_socket import send_command
 
 from pyetcd.launch.etcd_process import Advertised
 from pyetcd.launch.ports import free_port

@@ -11,8 +11,8 @@ from collections.abc import Callable
 from pkgutil import resolve_name
 from typing import Any, NamedTuple
 
-DESTINATION = "pyetcd.migrate.reverse.destination:Destination"
-LEASES = "pyetcd.migrate.reverse.leases:LeaseReplicator"
+DESTINATION = "pyetcd.migrate.engine.destination:Destination"
+LEASES = "pyetcd.migrate.engine.leases:LeaseReplicator"
 
 
 class Mutation(NamedTuple):
@@ -84,16 +84,16 @@ MUTATIONS = {
     "no-periodic-renewal": Mutation(LEASES, "_renew", _skip, _replicates_exactly("outlast_short_lease")),
     "no-compaction": Mutation(DESTINATION, "sync_compaction", _skip, _replicates_exactly("compact")),
     "range-deletion-removes-survivors": Mutation(
-        "pyetcd.migrate.reverse.large_deletions",
+        "pyetcd.migrate.engine.large_deletions",
         "_with_ranges",
         _delete_one_range,
         _replicates_exactly("huge_deletion"),
     ),
     "export-does-not-drain": Mutation(
-        "pyetcd.migrate.reverse.engine:Engine", "catch_up", _skip, lambda plan: plan.method == "export"
+        "pyetcd.migrate.engine.engine:Engine", "catch_up", _skip, lambda plan: plan.method == "export"
     ),
     "merging-loses-lock-order": Mutation(
-        "pyetcd.migrate.reverse.destination",
+        "pyetcd.migrate.engine.destination",
         "merge_transactions",
         _merge_everything,
         lambda plan: plan.scenario.startswith("renumbered") and "contend_during_stall" in plan.steps,

@@ -12,7 +12,7 @@ from pyetcd.client import Client
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.clusters.raw_requests import Connection
 from tests.migrate.held_clients.holding_proxy import HoldingProxy, Requests
-from tests.migrate.move.move_process import Move
+from tests.migrate.methods.move.move_process import Move
 from tests.migrate.source_clusters import advertising_server
 from tests.upstream_tools import require_tool
 

@@ -14,7 +14,7 @@ from pyetcd.launch.program import Program
 from tests.clusters.raw_requests import put_all
 from tests.migrate.held_clients.holding_proxy import PATIENT, HoldingProxy, Requests
 from tests.migrate.held_clients.patroni import Patroni
-from tests.migrate.move.move_process import Move
+from tests.migrate.methods.move.move_process import Move
 from tests.migrate.source_clusters import advertising_server
 from tests.migrate.workload import until
 from tests.servers import etcdctl

@@ -7,7 +7,7 @@ from pathlib import Path
 from tests.clusters.cluster import Cluster
 from tests.migrate.kubernetes.environment import PROGRESS
 from tests.migrate.kubernetes.phases import Phases
-from tests.migrate.replace.harness import ReplaceCommand
+from tests.migrate.methods.replace.harness import ReplaceCommand
 from tests.servers import UPSTREAM_ETCD
 
 

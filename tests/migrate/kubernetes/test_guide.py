@@ -8,7 +8,7 @@ from contextlib import ExitStack
 import pytest
 from pyetcd.compat.kubernetes.api_client import Api
 from pyetcd.compat.kubernetes.write_checks import config_map, config_maps_path, revision
-from pyetcd.migrate.control_socket import send_command
+from pyetcd.migrate.runner.control_socket import send_command
 
 from pyetcd.launch.kube_apiserver import KubeAPIServer
 from tests.backup.programs import from_conda
@@ -18,7 +18,7 @@ from tests.migrate.kubernetes.guide_shell import GuideShell
 from tests.migrate.kubernetes.informers import Informer
 from tests.migrate.kubernetes.invariants import find_violations
 from tests.migrate.kubernetes.writers import Writer, events, objects
-from tests.migrate.replace.test_secured import member_flags
+from tests.migrate.methods.replace.test_secured import member_flags
 from tests.migrate.workload import until
 from tests.servers import READY
 from tests.upstream_tools import require_tool

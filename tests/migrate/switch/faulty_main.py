@@ -4,10 +4,10 @@ import os
 import sys
 from pathlib import Path
 
-from pyetcd.migrate.cutover.fence_removal import ActiveFence
+from pyetcd.migrate.fencing.fence_removal import ActiveFence
 from pyetcd.migrate.methods.mirror.switch import FromMember, MemberSide, ToMember
-from pyetcd.migrate.move.switch import MoveStream
-from pyetcd.migrate.state_file import StateFile
+from pyetcd.migrate.methods.move.switch import MoveStream
+from pyetcd.migrate.state.state_file import StateFile
 from pyetcd.migrate.switch.procedure import Switch
 from pyetcd.migrate.switch.sides import EtcdSide
 

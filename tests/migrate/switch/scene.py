@@ -5,15 +5,15 @@ from contextlib import ExitStack
 from itertools import count
 
 import grpc
-from pyetcd.migrate.control_socket import send_command
-from pyetcd.migrate.state_file import StateFile
-from pyetcd.migrate.states import PRIMARY_STATES
+from pyetcd.migrate.runner.control_socket import send_command
+from pyetcd.migrate.state.state_file import StateFile
+from pyetcd.migrate.state.states import PRIMARY_STATES
 
+from tests.migrate.methods.mirror.test_kine import Kine, create
+from tests.migrate.methods.move.move_process import Move
 from tests.migrate.migration_process import Mirror, upstream_server
-from tests.migrate.move.move_process import Move
 from tests.migrate.source_clusters import advertising_server
 from tests.migrate.switch import faulty_main
-from tests.migrate.test_kine import Kine, create
 from tests.migrate.workload import Client, until
 from tests.upgrades.migration_scenarios import FAST_ELECTION
 

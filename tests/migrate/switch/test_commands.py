@@ -6,11 +6,11 @@ import subprocess
 
 import pytest
 from pyetcd.migrate.errors import MigrateError
-from pyetcd.migrate.states import State
+from pyetcd.migrate.state.states import State
 
 from pyetcd.cli.migrate.command import main
+from tests.migrate.methods.move.move_process import Move
 from tests.migrate.migration_process import RELAXED_LIMITS, run_subcommand
-from tests.migrate.move.move_process import Move
 from tests.migrate.switch.scene import Scene
 from tests.migrate.workload import Client, until
 from tests.servers import command_under_test

@@ -8,13 +8,13 @@ from unittest.mock import Mock
 
 import pytest
 from pyetcd.migrate.compare.users import users_and_roles
-from pyetcd.migrate.cutover.fences import AuthFence
-from pyetcd.migrate.cutover.operation_mutex import OperationLock
-from pyetcd.migrate.cutover.options import CutoverOptions
-from pyetcd.migrate.cutover.run_fence_command import run_command
 from pyetcd.migrate.errors import MigrateError
-from pyetcd.migrate.state_file import StateFile
-from pyetcd.migrate.switch.pause import Pause
+from pyetcd.migrate.fencing.fences import AuthFence
+from pyetcd.migrate.fencing.pause import Pause
+from pyetcd.migrate.fencing.run_fence_command import run_command
+from pyetcd.migrate.state.operation_mutex import OperationLock
+from pyetcd.migrate.state.state_file import StateFile
+from pyetcd.migrate.switch.options import CutoverOptions
 from pyetcd.migrate.switch.remaining_clients import review_completion
 from pyetcd.migrate.switch.sides import EtcdSide, KineSide
 from pyetcd.migrate.ui.actions import MIGRATION_ACTIONS, validate_action

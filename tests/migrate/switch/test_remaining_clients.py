@@ -5,8 +5,8 @@ from contextlib import contextmanager
 from threading import Event, Thread
 
 import pytest
-from pyetcd.migrate.control_socket import send_command
 from pyetcd.migrate.errors import MigrateError
+from pyetcd.migrate.runner.control_socket import send_command
 
 from tests.migrate.auth_client import User
 from tests.migrate.switch.scene import Scene

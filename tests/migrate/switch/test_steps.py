@@ -4,14 +4,14 @@ from contextlib import ExitStack
 from itertools import product
 
 import pytest
-from pyetcd.migrate.control_socket import RequestInterrupted
 from pyetcd.migrate.errors import MigrateError
-from pyetcd.migrate.states import State
+from pyetcd.migrate.runner.control_socket import RequestInterrupted
+from pyetcd.migrate.state.states import State
 
 from pyetcd.cli.migrate.command import main
+from tests.migrate.methods.mirror.test_kine import create
 from tests.migrate.switch.faulty_main import BEFORE_COMMIT, EXPIRING_LEASE, STEPS
 from tests.migrate.switch.scene import Scene
-from tests.migrate.test_kine import create
 from tests.migrate.workload import Client
 from tests.servers import Server, command_under_test
 

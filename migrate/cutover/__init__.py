@@ -1,1 +1,0 @@
-"""Cutover and rollback, including precondition checks and ways to block writes to the source cluster."""

@@ -1,0 +1,178 @@
+"""The checks and the steps of a cutover or rollback whose target is the local mirror."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+from ...engine.handover import review_switch, settle
+from ...errors import MigrateError
+from ...fencing.fence_removal import ActiveFence
+from ...fencing.fences import RESPONSE_TIMEOUT_SECONDS, make_fence
+from ...preflight.context import Context
+from ...preflight.facts import ClusterFacts
+from ...preflight.plan import KINE_STEPS, cutover_steps
+from ...preflight.table import find_blockers
+from ...state.operation_mutex import OperationLock
+from ...state.state_file import StateFile
+from ...state.states import State
+from ...switch.lost_source import source_condition
+from ...switch.options import CutoverOptions, Direction
+from ...switch.preconditions import (
+    Inspection,
+    Names,
+    Precondition,
+    Readings,
+    conditions_as_json,
+    require_all,
+)
+from ...switch.remaining_clients import RemainingClients
+from ...switch.sides import EtcdSide, KineSide, RemoteSide, Side
+from ...switch.streams import Stream
+from .forced_cutover import STEPS, current_loss, force_cutover, state_condition
+from .replication_direction import Replication
+from .switch import FromMember, MemberSide, ToMember
+from .verification import Verification
+
+
+class MirrorTarget:
+    """Implements ``Target`` for a mirror, and adds the forced cutover.
+
+    ``replication`` controls the direction of replication. ``verification`` compares the new member's data with the
+    source cluster. Both attributes are None until the new member serves clients.
+    """
+
+    names = Names("the mirror", "this member")
+
+    def __init__(
+        self,
+        state_file: StateFile,
+        fence: ActiveFence,
+        lock: OperationLock,
+        listen_urls: Sequence[str] = (),
+        client_urls: Sequence[str] = (),
+    ) -> None:
+        self._listen_urls = listen_urls
+        self._client_urls = client_urls
+        self.replication: Replication | None = None
+        self.verification: Verification | None = None
+        self._state_file = state_file
+        self._fence = fence
+        self._lock = lock
+
+    def steps(self, options: CutoverOptions) -> list[str]:
+        make_fence(self._fence.source, self._state_file, options.fence, options.command)
+        if self._fence.source.is_kine:
+            return list(KINE_STEPS)
+        if options.fence == "none" and not (options.hold_command or (self.replication and self.replication.forwards)):
+            raise MigrateError(
+                "'--fence none' requires --forward-writes or --hold-command, because nothing else would pause the "
+                "clients. Choose a different --fence value, or restart 'pyetcd migrate start' with --forward-writes"
+            )
+        return cutover_steps(options.fence)
+
+    def poll_health(self) -> None:
+        if self.replication is not None:
+            self.replication.health.poll()
+
+    def readings(self) -> Readings | None:
+        replication = self.replication
+        if replication is None or self.verification is None:
+            return None
+        lag, reverse = replication.replicator.lag, replication.reverse
+        if self._state_file.state is State.REVERSING:
+            behind = None if reverse is None else (reverse.lag, 0.0)
+        else:
+            behind = None if lag is None else (lag.revisions, lag.seconds)
+        return behind and Readings(
+            source_problems=replication.health.source_problems,
+            target_problems=replication.health.mirror_problems,
+            lag_revisions=behind[0],
+            lag_seconds=behind[1],
+            verification=self.verification.last(),
+            lock_conflict=replication.health.lock_conflict,
+            errors=replication.errors,
+        )
+
+    def inspect(self, switch: Direction, options: CutoverOptions) -> Inspection:
+        replication, state = self.replication, self._state_file.state
+        if replication is None or replication.health.source_problems:
+            return Inspection([], [])
+        if switch == "cutover" and state is State.FOLLOWING:
+            # The root user of an interrupted cutover is no obstacle, because the next cutover first removes that fence.
+            fence = "none" if self._state_file.get("fence") else options.fence
+            return Inspection(
+                find_blockers(Context(step=switch, source=ClusterFacts(replication.source), fence=fence)), []
+            )
+        reverse = replication.reverse
+        if switch == "rollback" and state is State.REVERSING and reverse is not None and not reverse.stall_reason:
+            settle(reverse, self._lock.raise_if_shutting_down)
+            review = review_switch(reverse.destination, may_compact=True)
+            return Inspection(review.blockers(options.accept_renumbering), review.notices(options.accept_renumbering))
+        return Inspection([], [])
+
+    def switch_parts(self, options: CutoverOptions) -> tuple[Side, Side, Stream]:
+        replication = self.replication
+        assert replication is not None  # Otherwise, a precondition would have failed.
+        if self._state_file.state is State.REVERSING:
+            old_cluster = RemoteSide("the old cluster", self._fence, options, "none")
+            return MemberSide(replication, self._client_urls), old_cluster, FromMember(replication, options)
+        stream, lag = ToMember(replication), replication.replicator.lag
+        member = MemberSide(replication, self._client_urls, stream.remaining_ttls)
+        if replication.source.is_kine:
+            assert lag is not None
+            return KineSide(self._fence, options, lag, forwards=replication.forwards), member, stream
+        forwarded = replication.forwarder.count_streams if replication.forwards else None
+        clients = RemainingClients("the source", replication.source, options, forwarded_renewals=forwarded)
+        return EtcdSide(self._fence, options, clients, replication.replicator.leases.source_ids), member, stream
+
+    def replicated_leases(self) -> list[int]:
+        ttls = {} if self.replication is None else self.replication.member.leases()
+        return sorted(ttls, key=ttls.__getitem__)
+
+    def forwarded_renewals(self) -> int:
+        return 0 if self.replication is None else self.replication.forwarder.count_streams()
+
+    def end_replication(self) -> None:
+        if self.replication is not None:
+            self.replication.member.allow_member_add()
+            if self.replication.reverse is not None:
+                self.replication.reverse.stop()
+            self.replication.member.delete(self._fence.migration_lock.key)  # The old cluster keeps its own copy.
+        self._fence.primary_lease.revoke(RESPONSE_TIMEOUT_SECONDS)
+
+    def plan_forced_cutover(self, options: CutoverOptions) -> dict[str, Any]:
+        """Return the plan for a forced cutover, without performing the cutover.
+
+        The plan lists the steps, the preconditions, and a message for each unmet precondition. If all preconditions
+        are met, the plan also says which writes may not have been replicated to the new pyetcd server.
+        """
+        plan = {"steps": list(STEPS), **conditions_as_json(self._forced_conditions(options)), "warnings": []}
+        return (
+            plan
+            if plan["obstacles"] or self.replication is None
+            else {**plan, **current_loss(self.replication, options.bump_revision)}
+        )
+
+    def _forced_conditions(self, options: CutoverOptions) -> list[Precondition]:
+        ready = state_condition(self._state_file.state, has_copy=self.replication is not None)
+        if not ready.met:
+            return [ready]
+        source, is_assumed = self._fence.source, options.assume_source_lost
+        return [ready, source_condition(self._state_file, source, self._listen_urls, is_assumed=is_assumed)]
+
+    def forced_cutover(self, options: CutoverOptions) -> dict[str, Any]:
+        """Let the pyetcd member accept client writes after the source cluster has been lost.
+
+        Return a report that says which of the source cluster's writes the member may lack.
+
+        Raises MigrateError in these cases:
+
+        - The source cluster is still available.
+        - The member has no complete copy of the data, or has already taken over from the source cluster.
+        - The previous cutover or rollback has not finished, or the process is shutting down.
+        - Replication from the source cluster does not stop in time.
+        """
+        require_all(self._forced_conditions(options))
+        assert self.replication is not None  # otherwise a precondition would have failed
+        return force_cutover(self.replication, options.bump_revision)

@@ -1,0 +1,146 @@
+"""The two clusters of a move, and the replication from the primary to the other cluster."""
+
+from __future__ import annotations
+
+import sqlite3
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from functools import partial
+
+import grpc
+from pyetcd.remote_cluster.client import ClusterClient, is_unimplemented
+from pyetcd.remote_cluster.cluster_identity import ClusterIdentity
+from pyetcd.remote_cluster.progress_meter import Progress
+from pyetcd.remote_cluster.recent_errors import ErrorTracker, describe_error
+
+from ...background_task_names import MOVE
+from ...engine.destination import TO_OLD_CLUSTER, Rules
+from ...engine.engine import Engine
+from ...engine.new_target import has_only_sent_writes
+from ...engine.remote_origin import RemoteOrigin
+from ...errors import MigrateError
+from ...fencing.fence_removal import ActiveFence
+from ...state.operation_mutex import OperationLock
+from ...state.state_file import StateFile, TargetStateFile
+from ...state.states import PRIMARY_STATES
+from ...switch.health import Outage, find_problems
+from .options import MoveOptions
+
+ADVICE = "Check the URLs in --from and --to. To move other clusters, choose another --data-dir"
+
+
+@dataclass
+class Side:
+    """One cluster of a move. ``problems`` has the reasons why it could not accept writes at the last poll."""
+
+    name: str
+    client: ClusterClient
+    fence: ActiveFence
+    problems: list[str] = field(default_factory=list)
+
+    def poll_health(self) -> None:
+        endpoint = self.client.endpoint
+        try:
+            self.problems = find_problems(self.client.for_endpoint(endpoint).status())
+        except (grpc.RpcError, MigrateError) as error:
+            is_unsupported = isinstance(error, grpc.RpcError) and is_unimplemented(error)
+            self.problems = [] if is_unsupported else [Outage(f"does not respond: {describe_error(error)}")]
+
+
+class Link:
+    """Runs the engine in the direction that the state file prescribes."""
+
+    def __init__(self, options: MoveOptions, state_file: StateFile, errors: ErrorTracker) -> None:
+        self.options = options
+        self.state_file = state_file
+        self.errors = errors
+        self.lock = OperationLock(errors)
+        self.progress = Progress(options.max_rate)
+        self.source = self._side(options, state_file)
+        target_options = replace(options, endpoints=options.client_urls, access=options.target_access)
+        self.target = self._side(target_options, TargetStateFile(state_file))
+        self.source.client.is_kine = bool(state_file.get("is_kine"))
+        self.engine: Engine | None = None
+        self._origin: RemoteOrigin | None = None
+
+    def _side(self, options: MoveOptions, state_file: StateFile) -> Side:
+        client = ClusterClient(options.endpoints, options.access)
+        return Side(state_file.side, client, ActiveFence(options, client, state_file, self.errors, self.lock.shutdown))
+
+    def identify(self, side: Side) -> ClusterIdentity:
+        """From now on, verify that requests to this side reach the cluster that the state file describes."""
+        name = "cluster" if side is self.source else "target"
+        return ClusterIdentity(side.client, self.state_file, name, partial(self._recognize, side), lambda: ADVICE)
+
+    def check_standby_endpoints(self) -> None:
+        """Raise WrongCluster if one of the URLs to which the clients will switch belongs to another cluster."""
+        identity = self.standby.client.identity
+        assert isinstance(identity, ClusterIdentity)
+        identity.check_endpoints()
+
+    def _recognize(self, side: Side, cluster: ClusterClient) -> bool | None:
+        """Recognize a cluster whose saved keys have all changed since then."""
+        if side is self.standby:
+            return has_only_sent_writes(self.state_file, cluster)
+        origin = self._origin
+        with suppress(sqlite3.ProgrammingError):  # A switch has just closed the backlog.
+            return origin.has_sent_backlog(cluster) if origin is not None and origin.cluster is side.client else None
+        return None
+
+    @property
+    def primary(self) -> Side:
+        return self.target if self.state_file.state in PRIMARY_STATES else self.source
+
+    @property
+    def standby(self) -> Side:
+        return self.source if self.state_file.state in PRIMARY_STATES else self.target
+
+    def open_origin(self) -> RemoteOrigin:
+        """Return the reader of the primary. Each side has its own backlog, which has that side's revision numbers."""
+        primary = self.primary
+        if self._origin is None or self._origin.cluster is not primary.client:
+            self.close()
+            directory = primary.fence.state_file.state_dir
+            self._origin = RemoteOrigin(primary.client, self.options.prefix, self.errors, directory / "backlog.db")
+        return self._origin
+
+    @property
+    def origin(self) -> RemoteOrigin:
+        assert self._origin is not None
+        return self._origin
+
+    def replicate(self, *, is_resumed: bool = False) -> Engine:
+        """Start a new engine from the saved state. Any earlier engine must have stopped."""
+        rules = Rules(
+            task=MOVE,
+            label="the target",
+            position_key="position",
+            identity_key="target",
+            overwrites=self.options.overwrite and self.engine is None,
+        )
+        if self.primary is self.target:
+            rules = replace(TO_OLD_CLUSTER, position_key="position")
+        may_loop = self.engine is not None and bool(self.engine.loop or self.engine.destination.leases.only_probes)
+        rules = replace(rules, prefix=self.options.prefix, probes_at_start=is_resumed or may_loop)
+        engine = Engine(self.open_origin(), self.standby.client, rules, self.state_file, self.errors)
+        engine.destination.progress = self.progress
+        engine.start()
+        self.engine = engine
+        return engine
+
+    def update_fences(self) -> None:
+        """Open the primary, and remove any fence of the other cluster that would block replication."""
+        try:
+            self.primary.fence.remove_unless_needed()
+        finally:
+            self.standby.fence.remove_unless_needed()
+
+    def close(self) -> None:
+        if self._origin is not None:
+            self._origin.close()
+
+    def delete_backlogs(self) -> None:
+        self.close()
+        with suppress(OSError):
+            for file in self.state_file.state_dir.rglob("backlog.db*"):
+                file.unlink()

@@ -1,0 +1,133 @@
+"""The checks of a cutover or rollback whose target is a remote cluster."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+from pyetcd.remote_cluster.errors import WrongCluster
+from pyetcd.remote_cluster.leases import lease_ids
+from pyetcd.remote_cluster.recent_errors import EXPECTED_ERRORS
+
+from ...engine.handover import describe_foreign_keys, review_switch, settle
+from ...fencing.fences import make_fence
+from ...preflight.facts import ClusterFacts
+from ...preflight.results import BLOCKER, WARNING
+from ...preflight.table import run_checks
+from ...state.operation_mutex import SHUTDOWN_TIMEOUT_SECONDS
+from ...state.states import State
+from ...switch.health import is_unavailable
+from ...switch.options import CutoverOptions, Direction
+from ...switch.preconditions import REQUIRED_STATES, Inspection, Names, Readings, blocking_stalls
+from ...switch.remaining_clients import RemainingClients
+from ...switch.sides import EtcdSide, KineSide, RemoteSide, Side
+from ...switch.streams import Stream
+from .link import Link
+from .plan import cutover_steps, move_context
+from .security import SecurityComparison
+from .switch import MoveStream, may_compact
+from .verification import TargetVerification, has_equal_data
+
+
+def describe_auth_differences(differences: list[str]) -> str:
+    return f"the clusters differ in authentication ({'; '.join(differences)})"
+
+
+class RemoteTarget:
+    """Implements ``Target`` for a move."""
+
+    names = Names("the target", "the target")
+
+    def __init__(self, link: Link, verification: TargetVerification, security: SecurityComparison) -> None:
+        self._link = link
+        self._verification = verification
+        self._security = security
+        self._lock_conflict = ""
+
+    def steps(self, options: CutoverOptions) -> list[str]:
+        make_fence(self._link.source.client, self._link.state_file, options.fence, options.command)
+        return cutover_steps(options.fence, is_kine=self._link.source.client.is_kine)
+
+    def poll_health(self) -> None:
+        source = self._link.source
+        source.poll_health()
+        self._link.target.poll_health()
+        if self._link.state_file.state is State.FOLLOWING and not (source.problems or source.client.is_kine):
+            with suppress(*EXPECTED_ERRORS):  # Replication reports the same failures.
+                member = source.client.for_endpoint(source.client.endpoint)
+                self._lock_conflict = source.fence.migration_lock.describe_conflict(member.range)
+
+    def readings(self) -> Readings | None:
+        link, last = self._link, self._verification.last()
+        if link.engine is None:
+            return None
+        return Readings(
+            source_problems=link.source.problems,
+            target_problems=link.target.problems,
+            lag_revisions=link.origin.lag.revisions,
+            lag_seconds=link.origin.lag.seconds,
+            verification={**last, "passed": has_equal_data(last)},
+            lock_conflict=self._lock_conflict,
+            errors=link.errors,
+        )
+
+    def inspect(self, switch: Direction, options: CutoverOptions) -> Inspection:
+        link, engine = self._link, self._link.engine
+        if link.state_file.state is not REQUIRED_STATES[switch] or engine is None or blocking_stalls(link.errors):
+            return Inspection([], [])
+        facts = ClusterFacts(link.source.client), ClusterFacts(link.target.client)
+        findings = run_checks(move_context(switch, link.options, *facts, options.fence, options.allow_shared_fence))
+        blockers, warnings = ([each.text for each in findings if each.level == level] for level in (BLOCKER, WARNING))
+        settle(engine, link.lock.raise_if_shutting_down)
+        try:
+            link.check_standby_endpoints()
+        except WrongCluster as error:
+            blockers.append(str(error))
+        review = review_switch(engine.destination, may_compact=may_compact(link, options))
+        blockers += review.blockers(options.accept_renumbering)
+        warnings += review.notices(options.accept_renumbering)
+        if switch == "cutover":
+            blockers += describe_foreign_keys(engine.destination)
+        # A rollback must not wait for a snapshot, and must not be refused, because it may end an emergency.
+        auth = self._security.compare(with_passwords=switch == "cutover")
+        if auth["differences"]:
+            text = describe_auth_differences(auth["differences"])
+            if switch == "rollback" or options.accept_auth_differences:
+                warnings.append(text)
+            else:
+                blockers.append(
+                    f"{text}. Make the same changes in the other cluster, or pass --accept-auth-differences"
+                )
+        if switch == "rollback" and auth["users"]:
+            warnings.append("Passwords that have changed since the cutover are unchanged in the old cluster")
+        return Inspection(blockers, [text[0].upper() + text[1:] for text in warnings])
+
+    def switch_parts(self, options: CutoverOptions) -> tuple[Side, Side, Stream]:
+        link, old, prefix = self._link, self._link.primary, self._link.options.prefix
+        new = RemoteSide(f"the {link.standby.name}", link.standby.fence, options, "none")
+        if old.client.is_kine:
+            return KineSide(old.fence, options, link.origin.lag), new, MoveStream(link, options)
+        clients = RemainingClients(f"the {old.name}", old.client, options, prefix)
+        leases = self.replicated_leases if prefix else lambda: lease_ids(old.client)
+        return EtcdSide(old.fence, options, clients, leases), new, MoveStream(link, options)
+
+    def replicated_leases(self) -> list[int]:
+        return [] if self._link.engine is None else self._link.engine.destination.leases.shortest_first()
+
+    def forwarded_renewals(self) -> int:
+        return 0
+
+    def end_replication(self) -> None:
+        link = self._link
+        link.target.poll_health()
+        is_lost = is_unavailable(link.target.problems)  # That must not keep the old cluster fenced.
+        if is_lost:
+            link.target.client.retry_timeout = SHUTDOWN_TIMEOUT_SECONDS
+        if link.engine is not None:
+            link.engine.stop()
+        if not is_lost:
+            link.target.fence.remove()
+            link.source.fence.migration_lock.delete_from(link.target.client)
+            link.source.poll_health()
+            if link.state_file.get("claim") and not link.source.problems:
+                with suppress(*EXPECTED_ERRORS):  # The completion must not depend on the old cluster.
+                    link.source.fence.migration_lock.mark_completed()

@@ -1,0 +1,104 @@
+"""Compare the users, roles and passwords of a move's clusters. The client API cannot replicate them."""
+
+from __future__ import annotations
+
+from hashlib import sha256
+from pathlib import Path
+from threading import Lock
+from typing import Any
+
+from pyetcd.remote_cluster.progress_meter import Progress
+from pyetcd.remote_cluster.snapshot import download_snapshot
+
+from ...compare.clusters import AuthState, compare_auth_states, read_auth
+from ...fencing.fences import ROOT
+from .link import Link, Side
+from .options import SnapshotReader
+
+Digests = dict[str, str]
+"""A digest of each user's password hash."""
+
+
+def without_fence(state: AuthState, fence: dict[str, Any]) -> AuthState:
+    """Return the users and roles that a cluster will have when its fence is removed."""
+    if fence.get("kind") != "auth":
+        return state
+    (enabled, revision), users, roles = state[0], dict(state[1]["users"]), dict(state[1]["roles"])
+    if "password" in fence:
+        users.pop(ROOT, None)
+        return (False, revision), {"users": users, "roles": roles}
+    for name in users.keys() & fence["roots"]:
+        users[name] = sorted({*users[name], ROOT})
+    for name in roles.keys() & fence["roles"]:
+        kinds = {(key, end): kind for kind, key, end in [*roles[name], *fence["roles"][name]]}
+        roles[name] = sorted((kind, key, end) for (key, end), kind in kinds.items())
+    return (enabled, revision), {"users": users, "roles": roles}
+
+
+def track_changes(one_sided: dict[str, str], side: str, before: Digests, now: Digests) -> None:
+    """Update ``one_sided``, which has the side on which each user's password has changed without the other side.
+
+    Equal passwords have different hashes, so a change on both sides is taken to be the same change.
+    """
+    for user, digest in now.items():
+        if before.get(user, digest) == digest:  # A new user may have been created with an earlier password.
+            continue
+        if one_sided.get(user, side) != side:
+            del one_sided[user]
+        else:
+            one_sided[user] = side
+
+
+class SecurityComparison:
+    """Finds the differences in authentication. Only a snapshot shows a password change."""
+
+    def __init__(self, link: Link, reader: SnapshotReader) -> None:
+        self._link = link
+        self._reader = reader
+        self._lock = Lock()
+
+    def record_seed(self, seed: Path) -> None:
+        known = self._read_digests(seed)
+        self._link.state_file.save(passwords={"source": known, "target": known})
+
+    def compare(self, *, with_passwords: bool = True) -> dict[str, Any]:
+        """Return the ``auth`` part of a verification."""
+        sides = self._link.source, self._link.target
+        with self._lock:
+            states = [without_fence(read_auth(each.client), each.fence.state_file.get("fence", {})) for each in sides]
+            result = compare_auth_states(*states)
+            if with_passwords:
+                result["differences"] += self._find_password_changes(list(zip(sides, states, strict=True)))
+        return {**result, "equal": not result["differences"]}
+
+    def _find_password_changes(self, sides: list[tuple[Side, AuthState]]) -> list[str]:
+        record = dict(self._link.state_file.get("passwords", {}))
+        one_sided = record["one_sided"] = dict(record.get("one_sided", {}))
+        current: list[Digests] = []
+        for side, ((_, revision), contents) in sides:
+            known = record.get(side.name, {"revision": 0, "users": {}})
+            if contents["users"] and (not revision or revision != known["revision"]):
+                before, known = known, self._download_digests(side)
+                track_changes(one_sided, side.name, before["users"], known["users"])
+            record[side.name] = known
+            current.append({user: digest for user, digest in known["users"].items() if user in contents["users"]})
+        self._link.state_file.save(passwords=record)
+        source, target = current
+        return [
+            f"the password of the user {user!r} has changed only in the {side}"
+            for user, side in sorted(one_sided.items())
+            if user in source and user in target and source[user] != target[user]
+        ]
+
+    def _download_digests(self, side: Side) -> dict[str, Any]:
+        snapshot = self._link.state_file.state_dir / "auth.db"
+        try:
+            download_snapshot(side.client, snapshot, Progress(self._link.options.max_rate))
+            return self._read_digests(snapshot)
+        finally:
+            snapshot.unlink(missing_ok=True)
+
+    def _read_digests(self, snapshot: Path) -> dict[str, Any]:
+        auth = self._reader.read_auth(snapshot)
+        users = {each.name.decode(errors="replace"): sha256(each.password).hexdigest()[:16] for each in auth.users}
+        return {"revision": auth.revision, "users": users}

@@ -1,0 +1,144 @@
+"""Save the snapshot from which the operator restores the target, and wait until that target runs."""
+
+from __future__ import annotations
+
+import os
+import re
+import secrets
+import shlex
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from pathlib import Path
+from queue import Empty, SimpleQueue
+from urllib.parse import urlsplit
+
+from pyetcd.durable_files import sync_directory
+from pyetcd.remote_cluster.client import ClusterClient
+from pyetcd.remote_cluster.cluster_fingerprint import has_change
+from pyetcd.remote_cluster.errors import ClusterUnavailable, WrongCluster
+from pyetcd.remote_cluster.snapshot import download_snapshot
+from pyetcd.remote_cluster.supervised_thread import SupervisedThread
+
+from ...background_task_names import SEEDED_TARGET
+from ...engine.cluster_relation import may_be_same_cluster, require_distinct
+from ...engine.leases import LONG_TTL, RENEW_SECONDS, renew_leases
+from ...engine.new_target import starting_state
+from ...engine.origin import count_keys
+from ...errors import MigrateError
+from .link import Link
+from .options import SnapshotReader
+
+
+def save_seed(link: Link, path: Path, reader: SnapshotReader) -> None:
+    """Make sure that the snapshot exists, and that the backlog collects every change after it."""
+    state_file, origin = link.state_file, link.open_origin()
+    partial = path.with_name(f".{path.name}.pyetcd.db")
+    if state_file.get("seed") is None:
+        origin.retain(origin.revision())  # The source may compact during the download.
+        link.progress.begin_phase("downloading")
+        download_snapshot(link.source.client, partial, link.progress)
+        revision, changes, leases = reader.read_contents(partial)
+        record = starting_state(revision, revision, sorted(leases, key=leases.__getitem__), lockstep=True)
+        record["seed"] = {
+            "changes": {key.hex(): each for key, each in changes.items()},
+            "token": secrets.token_hex(4),
+            "short_leases": sum(ttl < LONG_TTL for ttl in leases.values()),
+        }
+        state_file.save(**record)
+    if partial.exists():
+        if os.path.lexists(path):
+            raise MigrateError(f"cannot save the seed, because {path} already exists; move that file away")
+        partial.rename(path)
+        sync_directory(path.parent)
+    origin.retain(state_file.get("position"))
+
+
+def _members(client_urls: Sequence[str]) -> Iterator[tuple[str, str, str]]:
+    """Yield each member's name, client URL and peer URL, assuming that a peer port follows its client port."""
+    for number, url in enumerate(client_urls, 1):
+        parts = urlsplit(url if "://" in url else f"http://{url}")
+        host = parts.netloc.rpartition("@")[2].rpartition(":")[0]
+        if parts.scheme in ("http", "https") and parts.port:
+            yield f"m{number}", f"{parts.scheme}://{host}:{parts.port}", f"{parts.scheme}://{host}:{parts.port + 1}"
+        else:
+            yield f"m{number}", url, "http://localhost:2380"
+
+
+def restore_commands(file: Path, client_urls: Sequence[str], token: str) -> list[str]:
+    cluster = ",".join(f"{name}={peer}" for name, _, peer in _members(client_urls))
+    shared = f"--initial-cluster={cluster}", f"--initial-cluster-token=move-{token}"
+    return [
+        shlex.join(["etcdutl", "snapshot", "restore", str(file), f"--name={name}", f"--data-dir={name}.etcd"])
+        + f" {shlex.join([f'--initial-advertise-peer-urls={peer}', *shared])}"
+        for name, _, peer in _members(client_urls)
+    ]
+
+
+def start_commands(client_urls: Sequence[str], flags: Sequence[str]) -> list[str]:
+    commands = []
+    for name, client, peer in _members(client_urls):
+        urls = f"--listen-client-urls={_listener(client)}", f"--advertise-client-urls={client}"
+        words = "etcd", f"--name={name}", f"--data-dir={name}.etcd", *urls, f"--listen-peer-urls={_listener(peer)}"
+        commands.append(shlex.join([*words, *flags]))
+    return commands
+
+
+def _listener(url: str) -> str:
+    """Replace a host name, because etcd listens only on IP addresses and on localhost."""
+    return re.sub(r"^(https?://)(?!localhost:|[\d.]+:)[\w.-]+:", r"\g<1>0.0.0.0:", url)
+
+
+class RestoredTarget:
+    """Waits for the target, and renews the snapshot's short leases there from its first moment until ``close``.
+
+    The leases begin to expire when the target elects a leader. Each endpoint has a thread, so that a member that is
+    still down delays nothing.
+    """
+
+    def __init__(self, link: Link) -> None:
+        self._link = link
+        self._revision: int = link.state_file.get("position")
+        self._leases: list[int] = link.state_file.get("destination")["leases"][
+            : link.state_file.get("seed")["short_leases"]
+        ]
+        self._changes = {bytes.fromhex(key): each for key, each in link.state_file.get("seed")["changes"].items()}
+        self._found: SimpleQueue[str] = SimpleQueue()
+        self._threads = [self._start(endpoint) for endpoint in link.target.client.endpoints]
+
+    def wait(self) -> None:
+        while True:
+            self._link.lock.raise_if_shutting_down()
+            with suppress(Empty):
+                self._link.target.client.switch_to(self._found.get(timeout=RENEW_SECONDS))
+                return
+
+    def close(self) -> None:
+        for each in self._threads:
+            each.stop()
+
+    def _start(self, endpoint: str) -> SupervisedThread:
+        member = self._link.target.client.for_endpoint(endpoint)
+
+        def step() -> None:
+            # A login at a member that is down would block the logins of the other threads.
+            if member.unauthenticated_header() is None:
+                return
+            with suppress(ClusterUnavailable):  # The target has no leader yet.
+                self._require_restored(member)
+                renew_leases(member, self._leases)
+                self._found.put(endpoint)
+
+        thread = SupervisedThread(f"{SEEDED_TARGET} at {endpoint}", step, self._link.errors, interval=RENEW_SECONDS)
+        thread.start()
+        return thread
+
+    def _require_restored(self, member: ClusterClient) -> None:
+        found = [has_change(member, key, revision) for key, revision in self._changes.items()]
+        is_copy = False not in found and (True in found or not count_keys(member.range, b"\0", b"\0"))
+        if not is_copy or member.revision() < self._revision:
+            raise WrongCluster(
+                f"the cluster at {member.endpoint} was not restored from the seed, and was not modified. Stop it, and "
+                "start it again on the restored data directories"
+            )
+        if may_be_same_cluster(self._link.source.client, member):
+            require_distinct(self._link.source.client, member)

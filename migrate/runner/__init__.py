@@ -1,0 +1,1 @@
+"""Serve the commands and the status of a running mirror or move."""

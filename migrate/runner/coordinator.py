@@ -1,0 +1,222 @@
+"""Run the cutover, the rollback or the final completion of a migration, after checking its preconditions."""
+
+from __future__ import annotations
+
+import time
+from functools import partial
+from typing import Any, Protocol
+
+from pyetcd.remote_cluster.recent_errors import ErrorTracker
+from pyetcd.remote_cluster.supervised_thread import run_or_retry_later
+
+from ..background_task_names import SAVE_STATE
+from ..engine.save_overwritten_values import describe_undone_writes
+from ..errors import MigrateError
+from ..fencing.fence_removal import ActiveFence
+from ..fencing.pause import raise_if_canceled
+from ..state.operation_mutex import OperationLock
+from ..state.state_file import StateFile
+from ..state.states import PRIMARY_STATES, State
+from ..switch.health import is_unavailable
+from ..switch.options import CutoverOptions, Direction
+from ..switch.preconditions import (
+    REQUIRED_STATES,
+    Inspection,
+    Names,
+    Precondition,
+    Readings,
+    all_blockers_transient,
+    blocking_stalls,
+    conditions_as_json,
+    require_all,
+    switch_conditions,
+)
+from ..switch.procedure import Switch
+from ..switch.remaining_clients import ACCEPT, review_completion
+from ..switch.routing import Router
+from ..switch.sides import Side
+from ..switch.streams import Stream
+
+STARTUP_SECONDS = 120.0  # how long a command waits for replication to start after the state file says it should
+FENCE_SECONDS = 1.0  # interval for removing the fence of an aborted cutover
+SHUTDOWN_SECONDS = 14.0  # less than the shutdown timeout of the process
+
+
+SETTLE_SECONDS = 3.0  # how long to wait for transient blockers to clear
+RECOVERY_SECONDS = 15.0  # Tasks can need this long to retry after both clusters have become available again.
+POLL_SECONDS = 0.1
+
+
+class Target(Protocol):
+    """The side to which a migration moves the clients: a local mirror or a remote cluster."""
+
+    names: Names
+
+    def steps(self, options: CutoverOptions) -> list[str]:
+        """Return the steps of a cutover. Raises MigrateError if the options do not suit this target."""
+
+    def poll_health(self) -> None: ...
+
+    def readings(self) -> Readings | None:
+        """Return None unless replication has begun. This method sends no request."""
+
+    def inspect(self, switch: Direction, options: CutoverOptions) -> Inspection:
+        """Run the checks that query the clusters. Checks that an unmet precondition prevents are left out."""
+
+    def switch_parts(self, options: CutoverOptions) -> tuple[Side, Side, Stream]:
+        """Return the primary, the other side, and the stream between them."""
+
+    def replicated_leases(self) -> list[int]:
+        """Return the leases that replication keeps alive in the old cluster, shortest TTL first."""
+
+    def forwarded_renewals(self) -> int:
+        """Return the number of renewal streams that the target keeps open at the source for its own clients."""
+
+    def end_replication(self) -> None:
+        """Make the target an ordinary cluster. Repeated calls are harmless."""
+
+
+class CutoverCoordinator:
+    """Checks the preconditions for a migration's cutover, rollback or completion, and runs that operation."""
+
+    def __init__(
+        self, target: Target, state_file: StateFile, fence: ActiveFence, lock: OperationLock, errors: ErrorTracker
+    ) -> None:
+        self.target = target
+        self._state_file = state_file
+        self._fence = fence
+        self._lock = lock
+        self._errors = errors
+        self.router = Router(state_file, errors)
+
+    def handle(self, switch: Direction, request: dict[str, Any]) -> dict[str, Any]:
+        """Handle the command ``cutover`` or ``rollback``, and return its report or its dry run.
+
+        Raises MigrateError in these cases:
+
+        - An option is invalid, or a precondition is not met.
+        - The previous cutover or rollback has not finished, or the process is shutting down.
+        - A step fails. The operation is then undone, unless it was committed.
+        """
+        options = self.router.with_saved_commands(CutoverOptions.from_request(request))
+        is_repeated = (self._state_file.state in PRIMARY_STATES) == (switch == "cutover")
+        if is_repeated and request.get("route_command") and not request.get("dry_run") and self._has_failed_route():
+            self.router.correct_route(options)
+            return {**self._state_file.get(switch), "old_cluster": self._fence.describe_access()}
+        steps = {"steps": with_routing(self.target.steps(options), options)} if switch == "cutover" else {}
+        conditions = self._wait_for_conditions(switch, options)
+        if request.get("dry_run"):
+            return {**steps, **self._dry_run(switch, options, conditions)}
+        require_all(conditions)  # The periodic tasks hold the lock while they wait for an unavailable cluster.
+        with self._lock.operation():
+            require_all(self.conditions(switch, options))
+            old, new, stream = self.target.switch_parts(options)
+            blockers, warnings = self._inspect(switch, options, old, new)
+            require_all([Precondition(False, text) for text in blockers])
+            report = Switch(switch, old, new, stream, options, self.router, self._lock).run()
+        report = {**report, "old_cluster": self._fence.describe_access()}
+        warnings = list(dict.fromkeys([*warnings, *report.get("warnings", ())]))
+        return {**report, "warnings": warnings} if warnings else report
+
+    def conditions(self, switch: Direction, options: CutoverOptions) -> list[Precondition]:
+        return switch_conditions(switch, self._state_file.state, self.target.names, self.target.readings(), options)
+
+    def _has_failed_route(self) -> bool:
+        return self.router.is_pending and self._state_file.get("pending_route") == self._state_file.get("routing")
+
+    def _dry_run(self, switch: Direction, options: CutoverOptions, conditions: list[Precondition]) -> dict[str, Any]:
+        if self._state_file.state is not REQUIRED_STATES[switch] or not self._are_both_available():
+            return {**conditions_as_json(conditions), "warnings": []}
+        self._lock.wait_for_background()  # Those renewals would look like the work of clients.
+        old, new, _ = self.target.switch_parts(options)
+        blockers, warnings = self._inspect(switch, options, old, new)
+        clients = old.describe_clients(new.name) if switch == "cutover" else {"warnings": []}
+        found = conditions_as_json([*conditions, *(Precondition(False, text) for text in blockers)])
+        return {**found, **clients, "warnings": list(dict.fromkeys(warnings + clients["warnings"]))}
+
+    def _inspect(self, switch: Direction, options: CutoverOptions, old: Side, new: Side) -> Inspection:
+        clients, clusters = old.review_clients(), self.target.inspect(switch, options)
+        return Inspection(
+            clusters.blockers + clients.blockers, clusters.warnings + clients.warnings + new.review_opening()
+        )
+
+    def _are_both_available(self) -> bool:
+        readings = self.target.readings()
+        return readings is not None and not is_unavailable(readings.source_problems + readings.target_problems)
+
+    def _wait_for_conditions(self, switch: Direction, options: CutoverOptions) -> list[Precondition]:
+        """Return the preconditions, after a short wait if waiting can fix the unmet ones."""
+        # Write the state file now, so that a disk error shows up as an unmet precondition.
+        run_or_retry_later(SAVE_STATE, self._state_file.save, self._errors)
+        self.target.poll_health()
+        began, seconds = time.monotonic(), SETTLE_SECONDS
+        while all_blockers_transient(found := self.conditions(switch, options)) and time.monotonic() < began + seconds:
+            can_save = not self._errors.stall_reason(SAVE_STATE)  # Waiting does not free a disk.
+            if blocking_stalls(self._errors) and can_save and self._are_both_available():
+                seconds = RECOVERY_SECONDS
+            raise_if_canceled(self._lock)
+            time.sleep(POLL_SECONDS)
+            self.target.poll_health()
+        return found
+
+    def complete(self, request: dict[str, Any]) -> dict[str, Any]:
+        """Complete the migration by stopping replication to the old cluster, and return a report for the user.
+
+        The target keeps serving. If the request has ``unfence``, the method also unblocks writes to the old cluster.
+
+        A forced cutover completes the migration by itself, and so does a cutover from kine (an etcd API layer on an SQL
+        database). After either of those cutovers, the method only returns the report.
+
+        Raises MigrateError in these cases:
+
+        - No cutover has finished, or an earlier call to this method has completed the migration.
+        - Clients still renew leases in the old cluster, or have not been routed to the target.
+        - The previous cutover or rollback has not finished, or the process is shutting down.
+        """
+        with self._lock.operation():
+            if self._state_file.state is State.DONE and "old_cluster" in self._state_file.get("cutover", {}):
+                return self._completion_report()  # a forced or kine cutover has already completed the migration
+            if self._state_file.state is not State.REVERSING:
+                is_done = self._state_file.state is State.DONE
+                reason = "The migration is already complete" if is_done else "A cutover must finish first"
+                raise MigrateError(
+                    f"cannot complete the migration in the state '{self._state_file.state.value}'. {reason}"
+                )
+            warnings = self._require_clients_moved(request)
+            self._state_file.commit_state(State.DONE, next_ready=None, routing=None, pending_route=None)
+            self._lock.run_final_step(partial(self._end_reverse, bool(request.get("unfence"))))
+            return self._completion_report(*warnings)
+
+    def _require_clients_moved(self, request: dict[str, Any]) -> list[str]:
+        self.target.poll_health()
+        if request.get("unfence") and (readings := self.target.readings()) and is_unavailable(readings.target_problems):
+            return ["The target is unavailable. If it is lost, point the clients at the old cluster"]
+        prefix = bytes.fromhex(self._state_file.get("prefix_hex", ""))
+        found = review_completion(
+            self._fence.source, prefix, self.target.replicated_leases(), self.target.forwarded_renewals
+        )
+        if problem := self.router.try_route():
+            found.blockers.append(problem)
+        if found.blockers and not request.get("accept_unfenced_clients"):
+            advice = f"Point those clients at the new primary, and close their old connections. {ACCEPT}"
+            raise MigrateError(f"cannot complete the migration: {found.with_advice(advice).blockers[0]}")
+        return found.accepted().warnings
+
+    def _completion_report(self, *notices: str) -> dict[str, Any]:
+        fenced = self._state_file.get("fence") is not None
+        report = {"state": State.DONE.value, "source_fenced": fenced, "old_cluster": self._fence.describe_access()}
+        warnings = [*notices, *describe_undone_writes(self._state_file.get("foreign_writes", 0))]
+        return {**report, "warnings": warnings} if warnings else report
+
+    def _end_reverse(self, unfence: bool) -> None:
+        self.target.end_replication()
+        if unfence:
+            self._fence.remove()
+        run_or_retry_later(SAVE_STATE, self._state_file.save, self._errors)
+
+
+def with_routing(steps: list[str], options: CutoverOptions) -> list[str]:
+    checks, *others = steps
+    hold = ["run --hold-command, and wait until the clients have left the source"] if options.hold_command else []
+    route = ["run --route-command with the URLs of the primary, also after an undo"] if options.route_command else []
+    return [checks, *hold, *others, *route]

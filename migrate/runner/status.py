@@ -1,0 +1,91 @@
+"""The JSON status of a migration, whether or not its process is running."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Protocol
+
+from ..background_task_names import ROUTE
+from ..errors import MigrateError
+from ..state.state_file import StateFile
+from ..state.states import PRIMARY_STATES, State, StateKey
+
+if TYPE_CHECKING:
+    from pyetcd.remote_cluster.progress_meter import Progress
+    from pyetcd.remote_cluster.recent_errors import ErrorTracker
+
+    from ..compare.verify import VerificationRunner
+    from ..fencing.fence_removal import ActiveFence
+    from ..state.options import MigrationOptions
+    from .coordinator import CutoverCoordinator
+
+SECRET_FIELDS = ("password", "passwords", "command", "undo", "hold_command", "route_command")
+"""A user-supplied command can contain a password."""
+NOT_ROUTED = "the clients may still be held, because --route-command has not succeeded. Fix the cause, and check again"
+SAVED_FIELDS: tuple[StateKey, ...] = ("cutover", "rollback", "failure", "warnings", "suspended")
+
+
+class RunningMigration(Protocol):
+    """What the status, the metrics and the web UI need from a mirror or a move."""
+
+    state_file: StateFile
+    errors: ErrorTracker
+    progress: Progress
+    fence: ActiveFence
+    coordinator: CutoverCoordinator
+
+    @property
+    def options(self) -> MigrationOptions: ...
+
+    @property
+    def verification(self) -> VerificationRunner | None: ...
+
+    @property
+    def fences(self) -> dict[str, str]:
+        """The available ``--fence`` values and their descriptions."""
+
+    def target_fields(self, state: State) -> Iterator[tuple[str, Any]]:
+        """Yield the fields of the status that depend on the kind of target."""
+
+
+def build_status(migration: RunningMigration) -> dict[str, Any]:
+    """Return the status of a running migration for JSON output. Fields without a value are omitted."""
+    return {name: value for name, value in _fields(migration) if value is not None}
+
+
+def _fields(m: RunningMigration) -> Iterator[tuple[str, Any]]:
+    state = m.state_file.state
+    yield "state", state.value
+    yield "source", m.fence.source.endpoints
+    yield "endpoint", m.fence.source.endpoint
+    yield "serves", list(m.options.client_urls)
+    yield "copy", m.progress.as_dict() if state is State.COPYING else None
+    yield from m.target_fields(state)
+    yield "verify", None if m.verification is None else m.verification.status()
+    yield "old_cluster", m.fence.describe_access() if state in PRIMARY_STATES else None
+    yield "route_error", m.errors.stall_reason(ROUTE) or None
+    yield "stands_still", m.errors.stalls() or None
+    yield "last_error", m.errors.last or None
+    yield "last_error_at", m.errors.last_at
+    yield from ((name, m.state_file.get(name)) for name in SAVED_FIELDS)
+
+
+def recorded_status(data_dir: Path) -> dict[str, Any]:
+    """Return the contents of the state file of a migration that is not running, with passwords redacted."""
+    state_file = StateFile(data_dir)
+    if not state_file.path.exists():
+        raise MigrateError(f"no migration found in {data_dir}")
+    status = {"running": False, **without_passwords(state_file.as_dict())}
+    return {**status, "route_error": NOT_ROUTED} if "pending_route" in status else status
+
+
+def without_passwords(record: dict[str, Any]) -> dict[str, Any]:
+    """Return a copy of the dictionary ``record`` with all passwords redacted, including those in nested values."""
+    return {name: _redact(name, value) for name, value in record.items()}
+
+
+def _redact(name: str, value: Any) -> Any:
+    if name in SECRET_FIELDS and value:
+        return "not shown"
+    return without_passwords(value) if isinstance(value, dict) else value

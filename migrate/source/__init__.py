@@ -1,0 +1,1 @@
+"""Read a remote cluster: its members, its keys and its changes."""

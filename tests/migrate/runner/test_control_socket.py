@@ -1,0 +1,73 @@
+"""Commands reach the migration process of a data directory, and detect when that process has exited."""
+
+from __future__ import annotations
+
+import os
+import resource
+import subprocess
+import sys
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Any
+
+import grpc
+import pytest
+from pyetcd.migrate.runner.control_socket import NotRunning, handle_line, send_command, stop_process
+
+ENDS_SLOWLY = """
+import sys, threading, time
+from pathlib import Path
+from pyetcd.migrate.runner.control_socket import ControlSocket
+from pyetcd.remote_cluster.recent_errors import ErrorTracker
+
+asked = threading.Event()
+control = ControlSocket(Path(sys.argv[1]), {"stop": lambda _: asked.set() or {"state": "stopping"}}, ErrorTracker(None))
+print("ready", flush=True)
+asked.wait()
+control.close()
+time.sleep(0.5)
+"""
+
+
+def test_stop_returns_only_after_the_migration_process_has_exited(tmp_path: Path) -> None:
+    """The process responds to ``stop`` while it still holds the directory."""
+    with subprocess.Popen([sys.executable, "-c", ENDS_SLOWLY, str(tmp_path)], stdout=subprocess.PIPE) as process:
+        assert process.stdout is not None
+        assert process.stdout.readline() == b"ready\n"
+        assert stop_process(tmp_path) == {"state": "stopping"}
+        assert process.poll() == 0
+
+
+def test_stop_command_waits_for_process_exit_even_with_file_descriptors_above_1023(tmp_path):
+    with ExitStack() as cleanup:
+        limits = resource.getrlimit(resource.RLIMIT_NOFILE)
+        resource.setrlimit(resource.RLIMIT_NOFILE, (max(limits[0], 2048), limits[1]))
+        cleanup.callback(resource.setrlimit, resource.RLIMIT_NOFILE, limits)
+        while cleanup.enter_context(open(os.devnull)).fileno() < 1024:
+            pass
+        test_stop_returns_only_after_the_migration_process_has_exited(tmp_path)
+
+
+def test_commands_fail_when_no_migration_is_running(tmp_path: Path) -> None:
+    with pytest.raises(NotRunning, match="no migration is running on"):
+        send_command(tmp_path, "status")
+    with pytest.raises(NotRunning, match="no migration is running on"):
+        stop_process(tmp_path)
+
+
+class Refused(grpc.RpcError):  # type: ignore[misc]
+    """A gRPC error from a cluster. grpcio's own string form of such an error has five lines."""
+
+    def details(self) -> str:
+        return "etcdserver: permission denied"
+
+
+def test_control_socket_returns_a_source_cluster_error_as_a_plain_message() -> None:
+
+    def refuse(_: object) -> dict[str, Any]:
+        raise Refused
+
+    assert handle_line({"cutover": refuse}, b'{"verb": "cutover"}') == {
+        "ok": False,
+        "error": "etcdserver: permission denied",
+    }
