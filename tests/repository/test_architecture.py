@@ -34,6 +34,11 @@ LAYERS = {
     "cli": 24, "testing": 24,
     "pytest_plugin": 25, "twistd": 25,
 }  # fmt: skip
+MIGRATION_LAYERS = {
+    "errors": 0, "background_task_names": 0, "formatting": 0, "local_host": 0, "mirror_interface": 0,
+    "state": 1, "source": 2, "compare": 3, "engine": 4, "fencing": 5, "preflight": 6, "switch": 7, "runner": 8, "ui": 9,
+    "methods.mirror": 10, "methods.move": 10, "methods.export": 10, "methods.replace": 10,
+}  # fmt: skip
 GROUPS = {"transport", "consensus", "state", "api", "operations"}
 """Packages that contain only other packages."""
 CORE = {
@@ -180,6 +185,21 @@ def test_every_package_is_assigned_to_a_layer() -> None:
 def test_modules_import_only_from_lower_layers_and_core_modules_do_no_io(edges: list[ImportEdge]) -> None:
     wrong = [f"{a.where}: {a.package} must not import {a.target}" for a in edges if violates_layering(a)]
     assert not wrong, "\n".join(wrong)
+
+
+def migration_package(module: str) -> str:
+    return defining_module(module.removeprefix("pyetcd.migrate."), MIGRATION_LAYERS)
+
+
+def test_migration_packages_import_only_lower_layers_and_no_method_imports_another() -> None:
+    for path, module in modules():
+        if not module.startswith("pyetcd.migrate.") or module == "pyetcd.migrate.methods":
+            continue
+        package = migration_package(module)
+        assert package, f"{module} has no layer. Add its package to MIGRATION_LAYERS."
+        for dotted, line in find_imports(path.read_text(), module, path.stem == "__init__"):
+            if (target := migration_package(dotted)) not in ("", package):
+                assert MIGRATION_LAYERS[target] < MIGRATION_LAYERS[package], f"{module}:{line} must not import {target}"
 
 
 def test_asyncio_is_used_only_in_allowed_modules() -> None:

@@ -1,1 +1,1 @@
-"""Move a cluster to a remote target."""
+"""Move a cluster to a remote target. The engine replicates in both directions."""
