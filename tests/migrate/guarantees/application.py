@@ -249,13 +249,6 @@ class Application:
     def hold_medium_lease(self) -> None:
         self.put(self._new_keys("leased", 1), self._grant(MEDIUM_TTL))
 
-    def outlast_short_lease(self) -> None:
-        """Renew a lease for longer than its TTL, so that it expires in a destination that does not renew it."""
-        self.hold_short_lease()
-        for _ in range(SHORT_TTL + 1):
-            time.sleep(1)
-            self.renew_leases(SHORT_TTL)
-
     def stagger_expiries(self) -> None:
         """Make keys expire throughout the next few seconds."""
         for _ in range(3):

@@ -109,6 +109,8 @@ class _Model:
                 for rule, position, detail in check(records):
                     if self.was_exact or rule is not Rule.EXACTNESS:
                         yield rule, f"record {position} of the client {prefix}: {detail}"
+            case h.HealthyPeriod(before=True, after=False):
+                yield Rule.LOCKSTEP, "lockstep ended while the application only renewed its leases"
             case h.MirrorRead(revision, rolled_back_at) if revision <= rolled_back_at:
                 yield Rule.REVISION, f"the mirror served its own revision {revision} before it had copied the source"
             case h.Route(primary, routed) if routed != primary:

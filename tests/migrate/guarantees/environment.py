@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 from random import Random
-from typing import TypeVar
+from typing import Any, TypeVar
 
 import grpc
 
@@ -128,10 +128,10 @@ class Environment:
     def catch_up(self) -> None:
         self.migration.await_revision(self.app.read().revision)
 
-    def await_health(self) -> None:
-        """Wait until replication has recovered from all faults."""
+    def await_health(self) -> dict[str, Any]:
+        """Wait until replication has recovered from all faults, and return the status."""
         self.migration.await_revision(eventually("a put", self.app.put_marker))
-        self.migration.await_status("all tasks to recover", lambda status: "stands_still" not in status)
+        return self.migration.await_status("all tasks to recover", lambda status: "stands_still" not in status)
 
     def note_outage(self) -> None:
         """Record an interruption of replication, which can end lockstep only if a short lease expires meanwhile."""

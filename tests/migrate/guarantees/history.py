@@ -140,6 +140,14 @@ class Unowned:
 
 
 @dataclass(frozen=True)
+class HealthyPeriod:
+    """Whether replication was in lockstep before and after a period without faults."""
+
+    before: bool
+    after: bool
+
+
+@dataclass(frozen=True)
 class MirrorRead:
     """A mirror served a local read after a rollback out of lockstep, which had ended at ``rolled_back_at``."""
 
@@ -181,4 +189,5 @@ class ClientHistory:
 Record = (
     Write | Read | Comparison | Conflict | Watch | Compaction | Renewal | RemainingTtl | LeaseEnd | Acquisition | Switch
     | ClientRestart | WriteProbe | Unowned | MirrorRead | Route | HeldRequests | UnfencedClient | ClientHistory
+    | HealthyPeriod
 )  # fmt: skip

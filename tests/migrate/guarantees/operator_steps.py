@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import time
+
 import grpc
 
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.migrate.guarantees import history as h
-from tests.migrate.guarantees.application import LIVE_PREFIX, LONG_TTL, PREFIX
+from tests.migrate.guarantees.application import LIVE_PREFIX, LONG_TTL, PREFIX, SHORT_TTL
 from tests.migrate.guarantees.environment import Environment
 from tests.migrate.guarantees.live_clients import LeaseHolder
 from tests.migrate.guarantees.session import eventually
@@ -91,6 +93,20 @@ class OperatorSteps:
                 return False
 
             eventually(f"the destination to repeat the compaction at revision {revision}", is_compacted)
+
+    def outlast_short_lease(self) -> None:
+        """Renew a lease for longer than its TTL. Its expiry in the destination would end lockstep."""
+        self.env.await_health()
+        self.app.hold_short_lease()
+        before = self._is_in_lockstep_after(2)  # A lease can still expire because of an earlier outage.
+        self.app.history.append(h.HealthyPeriod(before, self._is_in_lockstep_after(SHORT_TTL)))
+
+    def _is_in_lockstep_after(self, seconds: int) -> bool:
+        for _ in range(seconds):
+            time.sleep(1)
+            self.app.renew_leases(SHORT_TTL)
+        status = self.env.await_health()
+        return status.get("reverse", status)["lockstep"]
 
     def verify(self) -> None:
         self.env.await_health()

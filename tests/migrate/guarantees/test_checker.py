@@ -83,6 +83,7 @@ MISTAKES = {
         "deleted user": ([h.Unowned("users", ["app"])], [h.Unowned("users", ["app"])], [h.Unowned("users", [])]),
     },
     Rule.LOCKSTEP: {
+        "loss without a fault": ([], [h.HealthyPeriod(False, False)], [h.HealthyPeriod(True, False)]),
         "needless renumbering": ([], [h.Switch(True, must_be_exact=True)], [h.Switch(False, must_be_exact=True)]),
     },
     Rule.HOLD: {
