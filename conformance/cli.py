@@ -22,6 +22,10 @@ SAME, DIFFERENT, CANNOT_TEST = 0, 1, 2
 EXIT_STATUS = "The exit status is 0 if the server passed, 1 if it failed, and 2 if it could not be tested."
 RUNNING_SERVER_WARNING = "Warning: If you test a running server, the tests can delete any of its keys."
 ALLOW_DIRTY_HELP = "Delete all keys and leases on a running server before the test. Users and roles are kept."
+DEDICATED_HELP = (
+    "Confirm that nobody else uses the cluster behind the endpoint. The tests may then change its authentication, "
+    "alarms and history, even if the endpoint is a proxy."
+)
 
 
 def main(argv: Sequence[str]) -> int:
@@ -112,6 +116,7 @@ def _add_run(group: CommandParser) -> None:
     add = parser.add_argument
     add("--seed", type=int, default=1, metavar="N", help="Random seed for generating requests (default: %(default)s).")
     add("--allow-dirty", action="store_true", help=ALLOW_DIRTY_HELP)
+    add("--dedicated-cluster", action="store_true", help=DEDICATED_HELP)
     _add_selection(parser)
     _add_reports(parser)
     _add_profile(parser)
@@ -232,6 +237,7 @@ def _add_duel(group: CommandParser) -> None:
         help="Continue with the next run (see --seeds) after a difference is found, instead of exiting.",
     )
     add("--allow-dirty", action="store_true", help=ALLOW_DIRTY_HELP)
+    add("--dedicated-cluster", action="store_true", help=DEDICATED_HELP)
     add_connection_flags(parser, "", "the server")
 
 
@@ -273,6 +279,7 @@ def _add_stress(group: CommandParser) -> None:
     )
     add("--seed", type=int, default=1, metavar="N", help="Random seed for generating requests (default: %(default)s).")
     add("--allow-dirty", action="store_true", help=ALLOW_DIRTY_HELP)
+    add("--dedicated-cluster", action="store_true", help=DEDICATED_HELP)
     add_connection_flags(parser, "", "the server")
 
 

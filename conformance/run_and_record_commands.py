@@ -204,6 +204,7 @@ def _command(arguments: argparse.Namespace) -> str:
     where = ["--server", arguments.server] if arguments.server else ["--endpoint", arguments.endpoint]
     how = ["--kubernetes"] * arguments.kubernetes + ["--any-release"] * arguments.any_release
     how += ["--own-release"] * arguments.own_release + ["--full"] * arguments.full
+    how += ["--dedicated-cluster"] * arguments.dedicated_cluster
     how += [f"--seed={arguments.seed}"] * (arguments.seed != 1)
     return shlex.join(
         ["pyetcd", "conformance", "run", *where, *how, *["--cases", arguments.cases] * bool(arguments.cases)]

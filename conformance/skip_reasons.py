@@ -8,6 +8,10 @@ DOWNGRADE = "the request would start or cancel a downgrade"
 ALARM = "the request would raise or clear an alarm, which affects all clients"
 DEFRAGMENT = "defragmentation would block a member that other clients use"
 LOCKED_OUT = "the request would enable or disable authentication, which could lock out other clients"
+MAY_BE_PROXY = (
+    "the endpoint may be a proxy, and the request would affect the whole cluster behind it "
+    "(if nobody else uses that cluster, pass --dedicated-cluster)"
+)
 EXISTING_USERS = "the request could read or change the cluster's existing users or roles"
 OWN_TOKEN = "the request sets its own auth token, so it cannot use the credentials that this cluster requires"
 SINGLE_NODE_ONLY = "the expected response is valid only for a single-node cluster"
@@ -29,6 +33,7 @@ IDENTIFIERS = {
     ALARM: "it would raise or clear an alarm, which stops the cluster for everybody",
     DEFRAGMENT: "it would stop a member that others use for a while",
     LOCKED_OUT: "it would switch authentication on or off, which could lock others out",
+    MAY_BE_PROXY: "the endpoint may be a proxy",
     EXISTING_USERS: "it is about users and roles, and the cluster has its own",
     OWN_TOKEN: "it comes with a token of its own, and the cluster asks everybody for one",
     SINGLE_NODE_ONLY: "its recorded answer tells of a member alone",

@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import json
 import re
+from collections import Counter
 from dataclasses import dataclass, field
 
 from google.protobuf.message import DecodeError, Message
@@ -28,6 +29,7 @@ class Difference:
     path: str
     recorded: str
     actual: str
+    note: str = field(default="", compare=False)  # for the reader, and not part of a baseline
 
     def excerpts(self, size: int = 160) -> tuple[str, str]:
         """Return up to ``size`` characters of both values, starting shortly before the first difference."""
@@ -42,7 +44,7 @@ class Difference:
     def describe(self) -> str:
         texts = ("success" if (self.path, text) == ("status", "none") else text for text in self.excerpts())
         expected, actual = (text if text.isprintable() else repr(text) for text in texts)
-        return f"{self.path}: expected {expected}, got {actual}"
+        return f"{self.path}: expected {expected}, got {actual}{self.note}"
 
 
 @dataclass(slots=True)
@@ -274,10 +276,17 @@ def _presence(message: Message, name: str) -> str:
     return f"{{{getattr(message, name)}}}".replace("\n", " ") if message.HasField(name) else "absent"
 
 
+def _name_keys(expected: list[object], actual: list[object]) -> str:
+    """Name the first missing and the first extra key of a list of key-value pairs or events."""
+    old, new = (Counter(getattr(getattr(each, "kv", each), "key", b"") for each in side) for side in (expected, actual))
+    firsts = {"missing": next(iter(old - new), b""), "extra": next(iter(new - old), b"")}
+    return "".join(f" ({kind} key {repr(key[:100])[1:]})" for kind, key in firsts.items() if key)
+
+
 def _repeated(left: list[object], right: list[object], path: str, messages: bool) -> list[Difference]:
     found = []
     if len(left) != len(right):
-        found.append(Difference(path, f"{len(left)} items", f"{len(right)} items"))
+        found.append(Difference(path, f"{len(left)} items", f"{len(right)} items", _name_keys(left, right)))
     for at, (old, new) in enumerate(zip(left, right, strict=False)):
         if messages and isinstance(old, Message) and isinstance(new, Message):
             found += field_differences(old, new, f"{path}[{at}].")

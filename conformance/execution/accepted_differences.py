@@ -61,8 +61,11 @@ def remove_accepted(results: list[CaseResult], baseline: Baseline) -> set[str]:
             ]
         for guarantee in filter(result.is_checked.get, result.is_checked):
             tested.add(where := f"{result.case.name}: {guarantee}")
-            if guarantee in result.violations and baseline.accepts(Entry(where, "guarantee")):
-                del result.violations[guarantee]
+            if guarantee in result.violations:
+                texts = result.request_errors if guarantee == "error_free" else []
+                kinds = {_stable(re.sub(r"\d+", "N", text)) for text in texts} or {ANY}
+                if not [kind for kind in kinds if not baseline.accepts(Entry(where, "guarantee", kind))]:
+                    del result.violations[guarantee]
         if result.steps or (result.error and result.case.flags):  # A server must at least start without extra flags.
             tested.add(name := result.case.name)
             entry = Entry(name, "error", _stable(result.error)) if result.steps else Entry(name, "server flags")

@@ -48,6 +48,8 @@ class CaseResult:
     violations: dict[str, str] = field(default_factory=dict)  # what concurrent clients observed, by guarantee
     is_checked: dict[str, bool] = field(default_factory=dict)  # by guarantee
     reproduction: list[str] = field(default_factory=list)  # the lines of a minimized sequence
+    revision_offset: int = 0  # how far the server's revisions were ahead of those in the case
+    request_errors: list[str] = field(default_factory=list)  # the distinct errors of concurrent clients
 
     @property
     def compared_steps(self) -> list[StepResult]:
@@ -101,7 +103,12 @@ def _run_once(case: Case, target: Target, recording: bool, kubernetes: bool, rev
         if "fresh" in case.needs and session.mapping.has_offsets:
             result.skip_reason = NEEDS_NEW_SERVER
         else:
-            _run_steps(selection.steps, StepRunner(session, recording), result, kubernetes, review)
+            result.revision_offset = session.mapping.revision
+            tests_periodic = any("progress-notify-interval" in flag for flag in case.flags)
+            runner = StepRunner(
+                session, recording, skips_periodic=not (tests_periodic or recording), joins_events=kubernetes
+            )
+            _run_steps(selection.steps, runner, result, kubernetes, review)
     finally:
         session.close()
     result.seconds = time.monotonic() - start

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
@@ -19,12 +20,13 @@ from ..case_format.text_format import parse
 from ..targets.target import Session, created_by
 from ..wire.client import MAX_RECORDED_BYTES, Call, call_unary, close_channel, connect, to_outcome
 from ..wire.http_requests import fetch
-from ..wire.pending_watch_responses import next_response, read_events, settle
+from ..wire.pending_watch_responses import join_events, next_response, read_events, settle
 from ..wire.snapshot_rpc import describe_snapshot
+from .watchers import BROADCAST, Watcher, Watchers, is_notification, watch_responses
 
 CALL_SECONDS = 20.0
 EXPECT_SECONDS = 10.0
-_CLIENT_OPTIONS = {"timeout", "gzip"}
+_CLIENT_OPTIONS = {"timeout", "gzip", "keepalive"}
 
 
 @dataclass(slots=True)
@@ -35,20 +37,34 @@ class StepResult:
     method: str
     actual: Outcome
     comparison: Comparison | None = None
+    watcher: Watcher | None = None  # for a difference on a watch stream
 
 
 class StepRunner:
     """Runs the steps of one test case, and holds the clients and open calls of that case."""
 
-    def __init__(self, session: Session, recording: bool, lenient: bool = False) -> None:
+    def __init__(
+        self,
+        session: Session,
+        recording: bool,
+        lenient: bool = False,
+        *,
+        skips_periodic: bool = False,
+        joins_events: bool = False,
+    ) -> None:
         """Create a runner.
 
         If ``lenient`` is true, an undefined variable is replaced with a placeholder value instead of causing an error.
         Randomly generated scripts use this option.
+
+        ``skips_periodic`` ignores the periodic progress notifications that a step does not expect. ``joins_events``
+        lets the server send the revisions of one expected watch response in several responses.
         """
         self.session = session
         self.recording = recording
         self.lenient = lenient
+        self._skips_periodic, self._joins_events = skips_periodic, joins_events
+        self._watchers: dict[str, Watchers] = {}  # by the name of the stream
         self.mapping: IdMapping = replace(session.mapping, variables={})
         self._channels: dict[str, grpc.Channel] = {}
         self._calls: dict[str, tuple[Call, Rpc]] = {}
@@ -75,6 +91,12 @@ class StepRunner:
     def step(self, step: Step) -> StepResult | None:
         """Run one step and return its result, or None for a step that has no expected response, such as ``sleep``."""
         self.session.before_step(step, self._callers.get(step.name, step.client))
+        if "keepalive" in step.options and step.client not in self._channels:
+            address = self.session.address_of(step.client)
+            self._channels[step.client] = connect(address, self.session.credentials, keepalive=True)
+        if watchers := self._watchers.get(step.name):
+            expected = {each.watch_id for each in watch_responses(step.outcome) if is_notification(each)}
+            watchers.begin_step(self._skips_periodic and expected <= {BROADCAST})
         outcome = self._handlers[step.kind](step)
         if step.kind not in RECORDED_KINDS:
             return None
@@ -95,6 +117,11 @@ class StepRunner:
             for name, path in step.captures.items():  # The server may choose any value, but it must choose one.
                 if step.captured.get(name) and not (value := self.mapping.variable_values()[name]):
                     result.comparison.differences.append(Difference(path, "a value chosen by the server", repr(value)))
+            if watchers:
+                result.comparison.differences += watchers.differences
+                for first in result.comparison.differences[:1]:
+                    index = re.match(r"\[(\d+)\]", first.path)
+                    result.watcher = watchers.subject_of(outcome, int(index[1]) if index else 0)
         return result
 
     @property
@@ -135,16 +162,28 @@ class StepRunner:
         body = self._request(step.request, rpc) if step.request or not rpc.client_streams else None
         self._calls[step.name] = (Call(self._channel(step.client), rpc, body, metadata, timeout, gzip), rpc)
         self._callers[step.name] = step.client
+        self._watchers.pop(step.name, None)
+        if rpc.name == "Watch.Watch":
+            watchers = self._watchers[step.name] = Watchers()
+            watchers.send(body or b"", step.source[0])
+            self._calls[step.name][0].accepts = watchers.receive
 
     def _send(self, step: Step) -> None:
         call, rpc = self._calls[step.name]
-        call.send(self._request(step.request, rpc))
+        call.send(body := self._request(step.request, rpc))
+        if watchers := self._watchers.get(step.name):
+            watchers.send(body, step.source[0])
 
     def _expect(self, step: Step) -> Outcome:
         call, _ = self._calls[step.name]
         bodies: list[bytes] = []
         while len(bodies) < step.count and (body := next_response(call, EXPECT_SECONDS)) is not None:
             bodies.append(body)
+        if (watchers := self._watchers.get(step.name)) and len(expected := watch_responses(step.outcome)) == 1:
+            if not bodies and watchers.skipped and is_notification(expected[0]):
+                bodies = [watchers.skipped]  # The server may have answered a progress request for each watcher.
+            elif len(bodies) == 1 and len(expected[0].events) > 1 and self._joins_events:
+                bodies = join_events(call, bodies[0], len(expected[0].events), EXPECT_SECONDS)
         return to_outcome(bodies, call.status if call.ended else None)
 
     def _events(self, step: Step) -> Outcome:

@@ -28,6 +28,7 @@ from ..wire.client import connect
 from ..wire.probe_endpoint import call_rpc, probe
 from .auth_moves import PASSWORD
 from .boundary_values import BoundaryValues, ObservedStore
+from .connection_moves import IDLE_SECONDS
 from .sequences import GeneratedCase
 
 FLAGS = ("--unsafe-no-fsync", "--log-level=error", "--bcrypt-cost=4")
@@ -86,7 +87,7 @@ def record_sequence(case: GeneratedCase, reference: ReusedServer) -> tuple[Gener
             for text in move(BoundaryValues(Random(seed), store, case.keys)):
                 (step,) = parse_lines([text])
                 step.line = len(steps) + 1
-                if result := runner.step(step):
+                if step.seconds < IDLE_SECONDS and (result := runner.step(step)):  # Idle time changes no response.
                     kind, actual = runner.response_type(step), result.actual
                     responses = tuple(normalize(each, kind, session.mapping) for each in actual.responses)
                     step.outcome = Outcome(responses, actual.status)

@@ -8,6 +8,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import closing
 from dataclasses import replace
 from importlib.util import find_spec
+from random import Random
 
 import grpc
 from pyetcd.launch.program import NotReady
@@ -23,11 +24,15 @@ from ..skip_reasons import NEEDS_MANAGED_SERVER, NEEDS_REFERENCE, NOT_USED_BY_KU
 from ..targets.target import ManagedTarget, RemoteTarget, Target
 from ..wire.client import describe_error
 from ..wire.probe_endpoint import CannotTest
+from . import full_moves, kubernetes_moves
+from .connection_moves import idle_connection
 from .reference import ReusedServer, record_sequence, reference_server
 from .sequences import GeneratedCase
 
 SHRINK_ATTEMPTS, SHRINK_SECONDS = 150, 20.0
+VARIATIONS = 40
 READS = ("KV.Range", "Lease.LeaseLeases", "Lease.LeaseTimeToLive", "Lease.LeaseKeepAlive")
+_RANDOM_MOVES = {*kubernetes_moves.WEIGHTS, *full_moves.WEIGHTS}
 MAX_DIFFERENCES = 20  # for each step, because one missing key shifts an entire list
 
 
@@ -88,15 +93,22 @@ class SequenceRunner:
         return result, origins
 
     def minimize(self, results: list[CaseResult]) -> None:
-        """Give a reproduction to one failed sequence for each cause, while most of SHRINK_SECONDS is left."""
+        """Give a reproduction to one failed sequence for each cause, until SHRINK_SECONDS have passed."""
         deadline = time.monotonic() + SHRINK_SECONDS
-        for cause, failures in by_cause([each for each in results if each.case.name in self._origins]).items():
+        causes = by_cause([each for each in results if each.case.name in self._origins])
+        for done, (cause, failures) in enumerate(causes.items()):
+            if (left := deadline - time.monotonic()) <= 0:
+                break
             result, failed = min(failures, key=lambda failure: _requests_until(*failure))
-            if not result.reproduction and time.monotonic() < deadline - SHRINK_SECONDS * 0.75:
-                assert isinstance(result.case, GeneratedCase)
-                moves = result.case.moves[: self._origins[result.case.name][failed.step.line - 1] + 1]
-                short = self._shrink(replace(result.case, moves=moves), cause, deadline)
-                result.reproduction = self._confirm(short, cause) or _reproduction(result, failed)
+            assert isinstance(result.case, GeneratedCase)
+            moves = result.case.moves[: self._origins[result.case.name][failed.step.line - 1] + 1]
+            lines = []
+            if moves[-1][0] is not idle_connection:  # A single attempt would exceed the deadline.
+                share = time.monotonic() + left / min(3, len(causes) - done)
+                lines = self._confirm(self._shrink(replace(result.case, moves=moves), cause, share), cause)
+            if result.reproduction:
+                result.reproduction.append(f"# On a new server, the next requests reproduce: {cause}")
+            result.reproduction += lines or _reproduction(result, failed)
 
     def _confirm(self, case: GeneratedCase, cause: str) -> list[str]:
         """Return the lines that show ``cause`` on a new server, if possible without the earlier reads."""
@@ -114,18 +126,34 @@ class SequenceRunner:
         def select(blocks: Blocks) -> GeneratedCase:
             return replace(case, moves=[case.moves[int(index)] for (index,) in blocks])
 
-        def differs(blocks: Blocks) -> int | None:
+        def attempt(candidate: GeneratedCase) -> tuple[int, int] | None:
+            """Return the number of requests up to the failure, and the index of the failed move."""
             if time.monotonic() > deadline:
                 return None
-            result, origins = self._run_on(reused if command else self._target, select(blocks))
+            result, origins = self._run_on(reused if command else self._target, candidate)
             if result.error:
                 reused.close()
             failures = by_cause([result]).get(cause)
-            return origins[failures[0][1].step.line - 1] if failures else None
+            return (_requests_until(*failures[0]), origins[failures[0][1].step.line - 1]) if failures else None
+
+        def differs(blocks: Blocks) -> int | None:
+            return found[1] if (found := attempt(select(blocks))) else None
 
         command = self._target.command if isinstance(self._target, ManagedTarget) else ""
         with closing(ReusedServer(command)) as reused:
-            return select(shrink([[str(index)] for index in range(len(case.moves))], differs, SHRINK_ATTEMPTS))
+            short = select(shrink([[str(index)] for index in range(len(case.moves))], differs, SHRINK_ATTEMPTS))
+            best = attempt(short)
+            for seed in range(VARIATIONS if short.moves[-1][0] in _RANDOM_MOVES else 0):
+                if best and (found := attempt(candidate := _vary(short, seed))) and found < best:
+                    short, best = candidate, found
+            return short
+
+
+def _vary(case: GeneratedCase, seed: int) -> GeneratedCase:
+    """Drop moves, and redraw the last one, whose choice of revisions can depend on writes that are otherwise filler."""
+    random = Random(seed)
+    kept = [each for each in case.moves[:-1] if random.random() < 0.5]
+    return replace(case, moves=[*kept, (case.moves[-1][0], seed)])
 
 
 def _requests_until(result: CaseResult, failed: StepResult) -> int:
@@ -145,7 +173,9 @@ def _review(result: StepResult) -> bool:
     """Drop the differences that do not count, and return whether the server's data can still match the reference."""
     assert result.comparison is not None
     found = [each for each in result.comparison.differences if not _varies_in_etcd(each, result)]
-    result.comparison.differences = [Difference(each.path, *each.excerpts()) for each in found[:MAX_DIFFERENCES]]
+    result.comparison.differences = [
+        Difference(each.path, *each.excerpts(), each.note) for each in found[:MAX_DIFFERENCES]
+    ]
     paths = {each.path for each in found}
     status = result.actual.status
     is_silent = result.step.kind in (StepKind.EXPECT, StepKind.EVENTS) and not (result.actual.responses or status)
@@ -167,4 +197,8 @@ def _varies_in_etcd(difference: Difference, result: StepResult) -> bool:
 def _reproduction(result: CaseResult, failed: StepResult) -> list[str]:
     assert failed.comparison is not None
     lines = [line for step in result.case.steps if step.line <= failed.step.line for line in step.source]
+    if offset := result.revision_offset:
+        lines.insert(
+            0, f"# These revisions assume a store at revision 1. This server was at {offset + 1}, so add {offset}."
+        )
     return lines + [f"# {each.describe()}" for each in failed.comparison.differences[:3]]

@@ -10,6 +10,7 @@ from random import Random
 from ..case_format.case import Case
 from . import auth_moves
 from . import boundary_values as values
+from . import connection_moves as connection
 from . import full_moves as full
 from . import kubernetes_moves as kubernetes
 from .kubernetes_moves import Move
@@ -69,6 +70,9 @@ def generated_cases(seed: int) -> list[GeneratedCase]:
         _case(seed, "kubernetes_expiry", objects, kubernetes.expiry_after_restart),
         _case(seed, "kubernetes_upsert", objects, kubernetes.grant, *[kubernetes.create_or_update] * 20, audit),
         _case(seed, "kubernetes_compactor", objects, kubernetes.follow_compactor),
+        _case(seed, "kubernetes_keepalive", objects, connection.idle_connection),
+        _case(seed, "kubernetes_streams", objects, connection.replace_watchers, connection.many_streams),
+        _case(seed, "renewals", objects, connection.renew_leases),
     ]
 
 

@@ -9,6 +9,7 @@ from ..case_format.compare import Difference, normalize_spaces
 from ..case_format.requests import WRITES
 from ..execution.runner import CaseResult
 from ..execution.step_runner import StepResult
+from ..execution.watchers import Watcher, watch_responses
 from ..terminal import pluralize
 
 INDEX = re.compile(r"^\[\d+\]\.|\[\d+\]")
@@ -22,13 +23,17 @@ def by_cause(results: list[CaseResult]) -> dict[str, Failures]:
     """Return the failed steps by cause, beginning with the most frequent cause. Each step has one cause.
 
     After the server has rejected a valid write, the later differences of the case are attributed to that rejection.
+    Likewise, the later differences of a watcher are attributed to its unexpected or missing cancellation.
     """
     groups: defaultdict[str, Failures] = defaultdict(list)
     for result in results:
         rejection = ""
+        cancellations: dict[Watcher | None, str] = {}
         for step in result.compared_steps:
             if step.comparison and not step.comparison.same:
-                cause = rejection or _cause(step)
+                if step.watcher and not cancellations.get(step.watcher):
+                    cancellations[step.watcher] = _cancellation(step)
+                cause = rejection or cancellations.get(step.watcher) or _cause(step)
                 groups[cause].append((result, step))
                 if step.method in WRITES and step.actual.status and step.step.outcome and step.step.outcome.responses:
                     rejection = cause
@@ -43,7 +48,7 @@ def describe_cause(cause: str, failures: Failures) -> str:
         f"{cause}: {pluralize(len(failures), 'step')} in {cases}, for example\n"
         f"  {result.case.path.name}:{step.step.line}: {result.case.name} {step.method} "
         f"{_main_difference(step).describe()}\n"
-        f"    {step.step.source[0][:MAX_REQUEST_LENGTH]}"
+        f"    {(step.watcher.request if step.watcher else step.step.source[0])[:MAX_REQUEST_LENGTH]}"
     )
 
 
@@ -51,6 +56,21 @@ def _main_difference(step: StepResult) -> Difference:
     assert step.comparison is not None
     fields = {INDEX.sub("", each.path): each for each in reversed(step.comparison.differences)}
     return next((fields[name] for name in TELLING_FIELDS if name in fields), step.comparison.differences[0])
+
+
+def _cancellation(step: StepResult) -> str:
+    """Describe a cancellation that only one of the two servers sent, or return an empty string."""
+    if step.actual.status or not step.step.outcome:
+        return ""
+    expected, actual = (
+        [each for each in watch_responses(outcome) if each.canceled] for outcome in (step.step.outcome, step.actual)
+    )
+    if len(expected) == len(actual):
+        return ""
+    kind, response = ("Unexpected", actual[-1]) if len(actual) > len(expected) else ("Missing", expected[-1])
+    if reason := re.sub(r"\d+", "N", response.cancel_reason):
+        return f"{kind} cancellation of a watcher with the reason {reason[:200]!r}"
+    return f"{kind} cancellation of a watcher{' at a compacted revision' if response.compact_revision else ''}"
 
 
 def _cause(step: StepResult) -> str:

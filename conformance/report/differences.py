@@ -35,7 +35,7 @@ def differences(report: Report) -> str:
 
 def _group(fields: str, found: list[tuple[CaseResult, StepResult]]) -> str:
     values = Counter(
-        (INDEX.sub("", item.path), *item.excerpts())
+        (INDEX.sub("", item.path) + item.note, *item.excerpts())
         for _, step in found
         if step.comparison is not None
         for item in step.comparison.differences
@@ -58,15 +58,16 @@ def _group(fields: str, found: list[tuple[CaseResult, StepResult]]) -> str:
 def _difference(result: CaseResult, step_result: StepResult) -> str:
     assert step_result.comparison is not None and step_result.step.outcome is not None
     where = "".join(
-        f"<tr><td>{escape(item.path)}</td><td><code>{escape(item.excerpts()[0])}</code></td>"
+        f"<tr><td>{escape(item.path + item.note)}</td><td><code>{escape(item.excerpts()[0])}</code></td>"
         f"<td><code>{escape(item.excerpts()[1])}</code></td></tr>"
         for item in step_result.comparison.differences[:20]
     )
     recorded, actual = step_result.step.outcome, step_result.comparison.normalized or step_result.actual
+    lines = ([step_result.watcher.request] if step_result.watcher else []) + list(step_result.step.source)
     return (
         f"<section><h3>{escape(result.case.name)} <small>line {step_result.step.line}</small></h3>"
         f"<p>{escape(result.case.title)}</p>"
-        f"<pre class=call>{escape(truncate(chr(10).join(step_result.step.source), 1500))}</pre>"
+        f"<pre class=call>{escape(truncate(chr(10).join(lines), 1500))}</pre>"
         f"<table class=where><tr><th>Field</th><th>Expected</th><th>Actual</th></tr>{where}</table>"
         f"<div class=pair>{_side_by_side(recorded, actual, step_result.method)}</div></section>"
     )

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from ..baseline import Entry
 from ..execution.runner import CaseResult
 from ..execution.step_runner import StepResult
+from ..skip_reasons import MAY_BE_PROXY, NOT_USED_BY_KUBERNETES
 from ..terminal import pluralize
 from .causes import by_cause
 
@@ -28,9 +29,20 @@ class Report:
     fixed: list[Entry] = field(default_factory=list)
 
     def kubernetes_effects(self) -> list[tuple[str, str, str]]:
-        """Return ``(name, effect on Kubernetes, command to rerun the case)`` for each failed case."""
-        cases = [result.case for result in self.results if self.kubernetes and not result.same]
-        return [(case.name, case.kubernetes_effect, f"{self.command} --only {case.name}") for case in cases]
+        """Return ``(name, effect on Kubernetes, command to rerun the case)`` for the failed cases.
+
+        A generated sequence has no specific effect, so it is listed with the causes that no earlier case has.
+        """
+        effects, shown = [], set[str]()
+        for result in self.results if self.kubernetes else ():
+            case, causes = result.case, [each for each in by_cause([result]) if each not in shown]
+            shown.update(causes)
+            effect = case.kubernetes_effect
+            if case.name.startswith("generated/") and not result.error:
+                effect = f"The API server can meet these differences: {'; '.join(causes)}." if causes else ""
+            if effect and not result.same:
+                effects.append((case.name, effect, f"{self.command} --only {case.name}"))
+        return effects
 
     @property
     def compared_steps(self) -> list[StepResult]:
@@ -88,17 +100,23 @@ class Report:
             text = f"FAIL: The server differs from {self.reference} in {causes}"
         if self.accepted:
             text += f", apart from {pluralize(self.accepted, 'accepted difference')}"
-        groups = ", ".join(sorted({result.case.group for result in self.skipped}))
+        skipped = [result for result in self.skipped if result.skip_reason != NOT_USED_BY_KUBERNETES]
+        tested = {result.case.group for result in self.ran}
+        names = sorted({result.case.group for result in skipped})
+        groups = ", ".join(f"part of {name}" if name in tested else name for name in names)
+        may_be_proxy = any(MAY_BE_PROXY in (result.skip_reason, *result.skip_counts) for result in self.results)
         steps = sum(result.skip_counts.total() for result in self.ran)
         unfinished = sum(bool(result.error) or result.ended_early for result in self.results)
         gaps = {
             "requests and fields that Kubernetes does not use": self.kubernetes,
-            f"{pluralize(len(self.skipped), 'skipped case')} ({groups})": len(self.skipped),
+            f"{pluralize(len(skipped), 'skipped case')} ({groups})": len(skipped),
+            "authentication, alarms and compaction (see --dedicated-cluster)": may_be_proxy,
             pluralize(steps, "skipped step"): steps,
             f"the rest of {pluralize(unfinished, 'unfinished case')}": unfinished,
             pluralize(self.unselected, "unselected case"): self.unselected,
             "concurrent clients": not self.is_checked,
             **{f"the guarantee {name}": not state for name, state in self.is_checked.items()},
+            "connections that last over a minute": True,
             "fault injection (use hunt)": True,
         }
         return f"{text}. Not tested: {', '.join(gap for gap, applies in gaps.items() if applies)}."

@@ -32,5 +32,6 @@ def run_stress_case(target: Target, seed: int, kubernetes: bool) -> CaseResult:
         STRESS_CASE,
         seconds=time.monotonic() - start,
         violations={name: "; ".join(messages[:3]) for name, messages in violations.items()},
+        request_errors=list(run.errors),
         is_checked={name: name in checked for name in (*CHECKS, "log")},
     )

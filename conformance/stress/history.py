@@ -60,7 +60,7 @@ class Operation:
     def __str__(self) -> str:
         what = "all keys" if self.kind == "list" else format_bytes(self.key)
         response = f"response at revision {self.result[0]}" if self.result else "no response"
-        result = f" with {self.result[1]}" if self.result and len(self.result) > 1 else ""
+        result = f" with {self.result[1]}" if self.result and len(self.result) > 1 and self.kind != "list" else ""
         return f"client {self.client}'s {self.kind} of {what} ({response}{result})"
 
 

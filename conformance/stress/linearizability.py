@@ -14,8 +14,9 @@ The module verifies two conditions:
 from __future__ import annotations
 
 from collections import defaultdict
+from typing import Any
 
-from .history import NEVER, ObservedEvent, Operation, Pair
+from .history import NEVER, ObservedEvent, Operation, Pair, format_bytes
 from .watch_checker import RevisionLog
 
 
@@ -102,7 +103,7 @@ def _describe_mismatch(op: Operation, before: dict[bytes, Pair], after: dict[byt
     assert op.result is not None
     found, changed = after.get(op.key), _created_revision(op)
     if op.kind == "list":
-        return "" if op.result[1] == tuple(sorted(after.items())) else f"the store contained {sorted(after.items())}"
+        return "" if op.result[1] == tuple(sorted(after.items())) else _describe_wrong_list(op.result[1], after)
     if op.kind == "get":
         return "" if op.result[1] == found else f"the key's value was {found}"
     if changed and (found.value if found else b"") != (b"" if op.kind == "delete" else op.value):
@@ -115,3 +116,12 @@ def _describe_mismatch(op: Operation, before: dict[bytes, Pair], after: dict[byt
     if op.kind == "cas" and changed != ((old.mod if old else 0) == op.expected):
         return f"the result contradicts the key's previous value {old}"
     return ""
+
+
+def _describe_wrong_list(pairs: Any, stored: dict[bytes, Pair]) -> str:
+    listed = dict(pairs)
+    for key in sorted(listed.keys() | stored.keys()):
+        if listed.get(key) != stored.get(key):
+            found, expected = (each.get(key, "nothing") for each in (listed, stored))
+            return f"for the key {format_bytes(key)}, the list had {found}, but the store contained {expected}"
+    return "the list had duplicate or unsorted keys"

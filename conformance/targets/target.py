@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import argparse
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import ExitStack, contextmanager, nullcontext
+from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from dataclasses import dataclass, replace
 from functools import cache, partial
 from typing import Protocol
@@ -23,14 +23,16 @@ from ..case_format.id_mapping import IdMapping
 from ..terminal import terminal
 from ..wire.client import PLAIN, Credentials, connect
 from ..wire.probe_endpoint import CannotTest, Probe, probe
+from .cleanup import list_keys
 from .external.created_resources import CreatedResources
 from .external.preflight import run_preflight
 from .external.safe_requests import StepGuard
-from .external.server import ExternalServer
+from .external.server import ExternalServer, format_keys
 from .interrupts import single_interrupt, uninterrupted
 from .multi_node_cluster import ClusterSession
 from .server_process import ServerProcess
 
+MAX_LISTED_KEYS = 10_000  # Listing a larger store would burden a cluster that is probably in use.
 NEEDS_CLUSTER = "this step requires a multi-node cluster. Add the header 'members: 3' to the case"
 
 
@@ -198,6 +200,7 @@ class RemoteTarget:
     managed: bool = False
     login: Callable[[], UserCredentials] = UserCredentials
     external: ExternalServer | None = None
+    is_dedicated: bool = False
 
     def check(self, allow_dirty: bool) -> Probe:
         """Inspect the server without writing to it, and return its version, IDs, counters and members.
@@ -205,15 +208,25 @@ class RemoteTarget:
         Raises CannotTest if the server has an active alarm, or if it contains data and ``allow_dirty`` is false.
         """
         found = run_preflight(self.address, self.credentials or PLAIN, self.login)
+        found = replace(found, is_dedicated=self.is_dedicated)
         if found.baseline.alarms:
             raise CannotTest(
                 f"{self.address} has an active alarm ({', '.join(found.baseline.alarms)}). Fix its cause, and then "
                 "clear the alarm with `etcdctl alarm disarm`"
             )
-        if found.baseline.contents and not allow_dirty:
+        if found.baseline.leases and found.may_be_proxy and allow_dirty:
             raise CannotTest(
-                f"the store at {self.address} is not empty ({found.baseline.contents}). Use an empty server, "
-                "or pass --allow-dirty to delete all its keys and leases"
+                f"{self.address} may be a proxy, so its leases can hold keys in other namespaces. Use a member's "
+                "advertised client URL, or pass --dedicated-cluster if nobody else uses the cluster"
+            )
+        if found.baseline.contents and not allow_dirty:
+            keys = ""
+            if 0 < found.baseline.keys <= MAX_LISTED_KEYS:
+                with suppress(grpc.RpcError), connect(self.address, found.credentials) as channel:
+                    keys = format_keys(list_keys(channel))
+            raise CannotTest(
+                f"the store at {self.address} is not empty ({found.baseline.contents}){keys and f': {keys}'}. "
+                "Use an empty server, or pass --allow-dirty to delete all its keys and leases"
             )
         self.external = ExternalServer(found, allow_dirty)
         return found.probe
@@ -235,7 +248,7 @@ def remote_targets(urls: Sequence[str], arguments: argparse.Namespace) -> list[R
     # An environment variable alone does not turn on TLS for an address without a scheme.
     found = _targets(urls, credentials, default_tls=bool(arguments.cacert or arguments.cert or arguments.key))
     login = cache(partial(read_credentials, arguments))  # prompts for the password only once
-    return [replace(each, login=login) for each in found]
+    return [replace(each, login=login, is_dedicated=arguments.dedicated_cluster) for each in found]
 
 
 def _targets(urls: Sequence[str], credentials: Credentials, default_tls: bool) -> list[RemoteTarget]:

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import queue
 import threading
-from collections.abc import Iterator
+import time
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import TypeVar
 
 import grpc
 from google.protobuf.message import DecodeError, Message
-from pyetcd.grpc_client.channel import open_channel
+from pyetcd.grpc_client.channel import KEEPALIVE, open_channel
 from pyetcd.grpc_client.credentials import channel_credentials
 from pyetcd.grpc_client.endpoints import Endpoint
 
@@ -59,14 +60,17 @@ class Credentials:
 PLAIN = Credentials(plain=True)
 
 
-def connect(address: str, credentials: Credentials | None = None) -> grpc.Channel:
+def connect(address: str, credentials: Credentials | None = None, keepalive: bool = False) -> grpc.Channel:
     """Open a channel with its own connection to ``host:port`` or ``unix:/path``.
+
+    With ``keepalive``, the channel sends HTTP/2 pings while a call is idle.
 
     Raises BadCertificate if the TLS files are invalid or incomplete, and OSError if a TLS file cannot be read.
     """
     who = credentials or PLAIN
     endpoint = Endpoint(address, not who.plain, who.server_name)
-    channel: grpc.Channel = open_channel(endpoint, who.channel_credentials(), OPTIONS)
+    options = {**OPTIONS, **(KEEPALIVE if keepalive else {})}
+    channel: grpc.Channel = open_channel(endpoint, who.channel_credentials(), options)
     return channel if who.login is None else with_authentication(channel, who.login)
 
 
@@ -132,6 +136,7 @@ class Call:
         self._requests: queue.SimpleQueue[bytes | None] = queue.SimpleQueue()
         self._stash: object | None = None
         self.status: Status | None = None
+        self.accepts: Callable[[bytes], bool] = lambda body: True  # ``next`` drops the other messages
         self.pending_progress = 0  # progress requests from settle() that may still get a response
         compression = grpc.Compression.Gzip if gzip else None
         first = request if request is not None else b""
@@ -188,6 +193,13 @@ class Call:
 
     def next(self, timeout: float) -> bytes | None:
         """Return the next message, or None if the call has ended or the timeout expires."""
+        deadline = time.monotonic() + timeout
+        while (body := self._next(max(0, deadline - time.monotonic()))) is not None:
+            if self.accepts(body):
+                return body
+        return None
+
+    def _next(self, timeout: float) -> bytes | None:
         if self._stash is None:
             try:
                 self._stash = self._responses.get(timeout=timeout)

@@ -68,6 +68,18 @@ def read_events(call: Call, revision: int, watchers: int, timeout: float) -> Out
     return to_outcome([merged[each].SerializeToString() for each in order], call.status if call.ended else None)
 
 
+def join_events(call: Call, first: bytes, count: int, timeout: float) -> list[bytes]:
+    """Add the watcher's next responses to ``first`` until it has ``count`` events. Any other response follows it."""
+    joined = rpc_pb2.WatchResponse.FromString(first)
+    while 0 < len(joined.events) < count and (body := call.next(timeout)) is not None:
+        more = rpc_pb2.WatchResponse.FromString(body)
+        if not more.events or more.watch_id != joined.watch_id:
+            return [first, body]
+        joined.MergeFrom(more)
+        first = joined.SerializeToString()
+    return [first]
+
+
 def next_response(call: Call, timeout: float, return_skipped: bool = True) -> bytes | None:
     """Return the next serialized message of the watch stream ``call``, or None if none arrives in ``timeout`` seconds.
 

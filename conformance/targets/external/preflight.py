@@ -23,6 +23,7 @@ from ...wire.probe_endpoint import (
     is_auth_enabled,
     probe,
 )
+from .direct_endpoint import shows_whole_cluster
 from .initial_state import ServerBaseline, read_baseline
 
 ROOT_ADVICE = "Pass --user NAME[:PASSWORD] or a client certificate for a user with the root role"
@@ -35,6 +36,7 @@ class Preflight:
     - ``address`` is ``host:port`` or ``unix:/path``.
     - ``credentials`` are the credentials for all further requests.
     - ``user`` is the user that sends the requests, and is empty if authentication is disabled.
+    - ``is_dedicated`` is the user's statement that nobody else uses the cluster.
     """
 
     address: str
@@ -42,6 +44,12 @@ class Preflight:
     baseline: ServerBaseline
     credentials: Credentials
     user: str
+    is_dedicated: bool = False
+
+    @property
+    def may_be_proxy(self) -> bool:
+        """Whether the cluster may have clients and keys that the endpoint does not show."""
+        return not (self.is_dedicated or shows_whole_cluster(self.address, self.probe))
 
     @property
     def is_single_node(self) -> bool:
@@ -55,7 +63,7 @@ class Preflight:
     @property
     def unused(self) -> bool:
         """Whether the server appears unused, which means that it is a single node with no keys, leases or users."""
-        return self.is_single_node and not self.has_users and not self.baseline.keys and not self.baseline.leases
+        return self.is_single_node and not (self.may_be_proxy or self.has_users or self.baseline.contents)
 
     @property
     def unix(self) -> bool:
@@ -72,6 +80,8 @@ class Preflight:
         return f"{self._describe_members()}, {'no TLS' if self.credentials.plain else 'TLS'}, {login}"
 
     def _describe_members(self) -> str:
+        if self.may_be_proxy:
+            return "possibly a proxy"
         if self.is_single_node:
             return "single-node cluster"
         members = self.probe.members

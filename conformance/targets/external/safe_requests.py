@@ -141,6 +141,8 @@ class StepGuard:
             return skip_reasons.UNKNOWN  # etcd 3.5 accepts a name that is not UTF-8, which the cleanup cannot delete.
         if rpc is None:
             return ""
+        if _affects_whole_cluster(rpc, request) and preflight.may_be_proxy:
+            return skip_reasons.MAY_BE_PROXY
         return _safety_check_for(rpc)(preflight, request) or self._check_puts_of_deleted_keys(rpc, request)
 
     def _check_puts_of_deleted_keys(self, rpc: Rpc, request: Message | None) -> str:
@@ -154,6 +156,13 @@ class StepGuard:
             return skip_reasons.CRASHES
         self._has_put_deleted_key |= bool(puts)
         return skip_reasons.CRASHES if self._has_put_deleted_key and rpc.name == "KV.Compact" else ""
+
+
+def _affects_whole_cluster(rpc: Rpc, request: Message | None) -> bool:
+    if isinstance(request, rpc_pb2.AlarmRequest) and request.action == rpc_pb2.AlarmRequest.GET:
+        return False
+    names = ("Auth.", "KV.Compact", "Maintenance.Alarm", "Maintenance.Defragment", "Maintenance.MoveLeader")
+    return rpc.name.startswith(names)
 
 
 def _safety_check_for(rpc: Rpc) -> SafetyCheck:

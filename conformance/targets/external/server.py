@@ -95,7 +95,7 @@ class ExternalServer:
         elif (listed := separate_cases(channel)) != [SEPARATOR] and not (self._begun or self._allow_dirty):
             raise ServerInUse(
                 f"cannot confirm that the store at {self.preflight.address} is empty: after one put, the server listed "
-                f"{_format_keys(listed) or 'no keys'}. Use --server, or pass --allow-dirty if all keys may be deleted"
+                f"{format_keys(listed) or 'no keys'}. Use --server, or pass --allow-dirty if all keys may be deleted"
             )
         if not self._begun and may_toggle_auth(self.preflight):
             self._can_disable_auth = can_disable_auth(channel)
@@ -211,7 +211,7 @@ class ExternalServer:
 
     def _in_use(self, other_keys: list[bytes]) -> ServerInUse:
         return ServerInUse(
-            f"another client is writing to {self.preflight.address}. Its keys ({_format_keys(other_keys)}) were "
+            f"another client is writing to {self.preflight.address}. Its keys ({format_keys(other_keys)}) were "
             "kept. Stop that client, or test another server"
         )
 
@@ -260,6 +260,6 @@ class ExternalServer:
         ) + "".join(f". If clients are blocked, run: {command}" for command in self._last_undo_commands.values())
 
 
-def _format_keys(keys: list[bytes]) -> str:
+def format_keys(keys: list[bytes]) -> str:
     shown = ", ".join(key.decode("utf-8", "backslashreplace") for key in keys[:SHOWN_KEYS])
     return shown if len(keys) <= SHOWN_KEYS else f"{shown} and {len(keys) - SHOWN_KEYS} more"

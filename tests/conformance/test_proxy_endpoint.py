@@ -1,0 +1,65 @@
+"""Requests that affect a whole cluster need evidence that the endpoint is not a proxy's namespace."""
+
+import subprocess
+
+import grpc
+import pytest
+from pyetcd.conformance.case_format.id_mapping import IdMapping
+from pyetcd.conformance.cli import main
+from pyetcd.conformance.targets.external.direct_endpoint import shows_whole_cluster
+from pyetcd.conformance.wire.client import connect
+from pyetcd.conformance.wire.probe_endpoint import Probe, call_rpc, probe
+
+from pyetcd.launch.ports import free_port
+from pyetcd.pb import rpc_pb2 as rpc
+from pyetcd.testing import Etcd
+from tests.upstream_tools import require_tool
+
+MEMBER = rpc.Member(ID=7, peerURLs=["http://localhost:2"], clientURLs=["http://localhost:1"])
+
+
+@pytest.mark.parametrize(
+    ("address", "members", "writes", "expected"),
+    [
+        ("127.0.0.1:1", [MEMBER], 5, True),
+        ("127.0.0.1:3", [MEMBER], 0, True),
+        ("127.0.0.1:3", [MEMBER], 5, False),
+        ("127.0.0.1:1", [rpc.Member(clientURLs=["127.0.0.1:1"])], 0, False),
+        ("127.0.0.1:1", [], 0, True),
+        ("127.0.0.1:1", [], 5, False),
+    ],
+)
+def test_only_a_new_store_or_an_advertised_address_is_evidence(address, members, writes, expected):
+    assert shows_whole_cluster(address, Probe("", IdMapping(member_id=7, revision=writes), members)) is expected
+
+
+def test_refusal_of_a_used_store_names_its_keys(capsys):
+    with Etcd() as etcd:
+        etcd.client().put("compact_rev_key", "")
+        assert main(["run", f"--endpoint={etcd.url}"]) == 2
+    assert "(1 key): compact_rev_key" in capsys.readouterr().err
+
+
+@pytest.mark.all
+def test_cluster_behind_a_namespace_keeps_its_users_history_and_leases_without_the_option(tmp_path, capsys):
+    address = f"127.0.0.1:{free_port()}"
+    run = ["run", f"--endpoint={address}", "--only=kubernetes/create", "--only=kubernetes/compacted"]
+    with Etcd() as etcd, connect(etcd.endpoint) as direct, connect(address) as proxied:
+        etcd.client().put("/production", "a")
+        flags = [f"--endpoints={etcd.endpoint}", f"--listen-addr={address}", f"--advertise-client-url={address}"]
+        with subprocess.Popen(
+            [require_tool("etcd"), "grpc-proxy", "start", "--namespace=/a/", *flags], cwd=tmp_path
+        ) as proxy:
+            try:
+                proxied.unary_unary("/etcdserverpb.Maintenance/Status")(b"", wait_for_ready=True, timeout=120)
+                old = direct, "KV/Range", rpc.RangeRequest(key=b"/production", revision=2), rpc.RangeResponse
+                main([*run, "--only=auth/permissions_txn", "--only=kv/quota_alarm_only"])
+                assert "pass --dedicated-cluster): 3 cases" in capsys.readouterr().err
+                assert call_rpc(*old).kvs and probe(direct).mapping.auth_revision == 0
+                main([*run, "--dedicated-cluster"])
+                with pytest.raises(grpc.RpcError, match="compacted"):
+                    call_rpc(*old)
+                call_rpc(direct, "Lease/LeaseGrant", rpc.LeaseGrantRequest(TTL=3600), rpc.LeaseGrantResponse)
+                assert main([*run, "--allow-dirty"]) == 2 and "other namespaces" in capsys.readouterr().err
+            finally:
+                proxy.kill()
