@@ -35,7 +35,7 @@ def require_rocksdb() -> None:
     raise RocksDBMissing(
         "a data directory requires RocksDB, but the rocksdict package is not installed for Python "
         f"{sys.version_info[0]}.{sys.version_info[1]}. {advice}. For an in-memory server, run "
-        "`python -m pyetcd.testing`",
+        "`pyetcd test-server`",
         name="rocksdict",
     )
 

@@ -14,6 +14,7 @@ from itertools import pairwise
 from typing import TYPE_CHECKING, Any
 
 import pytest
+from pyetcd_entry.cluster_isolation import SETTING, hide_users_cluster
 
 if TYPE_CHECKING:
     from pyetcd.testing import ControlPlane, Etcd, EtcdCluster, EtcdProcess
@@ -39,6 +40,7 @@ OPTIONS = {
 OPTIONS_PLUGIN = "pyetcd-options"
 SCOPES_PLUGIN = "pyetcd-scopes"
 EXPLORATION_PLUGIN = "pyetcd-exploration"
+WIDE_FIXTURES = ("control_plane_module", "control_plane_session")
 PROCESSES = pytest.StashKey[dict[str, "EtcdProcess"]]()
 CONTROL_PLANES = pytest.StashKey[dict[str, "ControlPlane | str"]]()
 
@@ -123,7 +125,49 @@ class PluginOptions:
                     setattr(self._config.option, option.dest, option.attrs().get("default"))
 
 
+class ClusterIsolation:
+    """Applies the setting ``control_plane_isolation``, and prints the notices of a run without that setting."""
+
+    def __init__(self) -> None:
+        self._is_applied = False
+        self._notices: dict[str, None] = {}
+
+    @pytest.hookimpl(hookwrapper=True, tryfirst=True)
+    def pytest_load_initial_conftests(self, early_config: pytest.Config) -> Iterator[None]:
+        self._apply(early_config)
+        yield
+
+    @pytest.hookimpl(tryfirst=True)
+    def pytest_configure(self, config: pytest.Config) -> None:
+        if _is_isolated(config) and not self._is_applied:
+            raise pytest.UsageError(
+                f"{SETTING} cannot protect conftest.py, because pyetcd's plugin was loaded too late. "
+                "Run pytest with '-p pyetcd.pytest_plugin' instead of listing the plugin in pytest_plugins"
+            )
+
+    def _apply(self, config: pytest.Config) -> None:
+        if _is_isolated(config):
+            hide_users_cluster()
+            self._is_applied = True
+
+    def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
+        self._notices |= dict.fromkeys(getattr(report, "pyetcd_notices", ()))
+
+    def pytest_terminal_summary(self, terminalreporter: Any) -> None:
+        for notice in self._notices:
+            terminalreporter.write_line(f"pyetcd: {notice}", yellow=True)
+
+
+def _is_isolated(config: pytest.Config) -> bool:
+    try:
+        return bool(config.getini(SETTING))
+    except (TypeError, ValueError) as error:
+        raise pytest.UsageError(f"{SETTING} must be true or false: {error}") from None
+
+
 def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginManager) -> None:
+    parser.addini(SETTING, "Hide your own Kubernetes cluster from the whole test run.", "bool", False)
+    pluginmanager.register(ClusterIsolation(), "pyetcd-isolation")
     options = PluginOptions(parser)
     pluginmanager.register(options, OPTIONS_PLUGIN)
     if any(name.endswith("conftest.py") for name, _ in pluginmanager.list_name_plugin()):
@@ -409,15 +453,27 @@ def _wide_control_plane(options: dict[str, Any], release: str, request: pytest.F
     return plane
 
 
+@pytest.hookimpl(hookwrapper=True, tryfirst=True)
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> Iterator[None]:
+    """Run the tests that may need the user's cluster before a wider fixture redirects the whole process."""
+    yield
+    if not _is_isolated(config) and (first := _first_wide_test(items)):
+        start = items.index(first)
+        items[start:] = sorted(items[start:], key=_uses_control_plane)
+
+
+def _first_wide_test(tests: list[pytest.Item]) -> pytest.Item | None:
+    return next((each for each in tests if _uses_control_plane(each, WIDE_FIXTURES)), None)
+
+
 def pytest_collection_finish(session: pytest.Session) -> None:
     if any(map(_uses_control_plane, session.items)):
         _wide_fixtures(session)
 
 
-def _uses_control_plane(test: object) -> bool:
+def _uses_control_plane(test: object, fixtures: tuple[str, ...] = ("control_plane", *WIDE_FIXTURES)) -> bool:
     """Check for the fixture's dependencies too, because a project can have its own fixture named control_plane."""
     names = set(getattr(test, "fixturenames", ()))
-    fixtures = ("control_plane", "control_plane_module", "control_plane_session")
     return {"control_plane_options", "etcd_release"} <= names and not names.isdisjoint(fixtures)
 
 
@@ -426,7 +482,9 @@ def _wide_fixtures(session: pytest.Session) -> Any:
 
     plugins = session.config.pluginmanager
     if not plugins.has_plugin(SCOPES_PLUGIN):
-        plugins.register(WideFixtures(each for each in session.items if not _uses_control_plane(each)), SCOPES_PLUGIN)
+        others = (each for each in session.items if not _uses_control_plane(each))
+        scopes = WideFixtures(others, _first_wide_test(session.items), _is_isolated(session.config))
+        plugins.register(scopes, SCOPES_PLUGIN)
     return plugins.get_plugin(SCOPES_PLUGIN)
 
 

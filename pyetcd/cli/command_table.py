@@ -9,6 +9,7 @@ SUB_COMMANDS = {
     "snapshot": "pyetcd.cli.snapshot",
     "check": "pyetcd.cli.check_data_dir",
     "top": "pyetcd.cli.top",
+    "test-server": "pyetcd.testing.command",
     "conformance": "pyetcd.conformance.cli",
     "compat": "pyetcd.compat.cli",
     "tools": "pyetcd.cli.tools",
@@ -20,10 +21,11 @@ SUB_COMMANDS = {
 
 SUMMARIES = {
     "backup": "Back up a cluster continuously and restore it to a point in time",
-    "migrate": "Migrate a running cluster to another etcd cluster or to pyetcd",
+    "migrate": "Migrate to or from pyetcd, or move between etcd clusters",
     "snapshot": "Save, inspect or restore a snapshot file",
     "check": "Check a data directory for corruption",
     "top": "Show write activity by key prefix",
+    "test-server": "Run an in-memory server or a Kubernetes control plane for tests",
     "conformance": "Test a server against the behavior of upstream etcd",
     "compat": "Test client libraries, or record and replay client traffic",
     "tools": "Download etcdctl, kubectl and the Kubernetes API server",

@@ -15,7 +15,7 @@ Usage: pyetcd [FLAGS] | pyetcd COMMAND [ARGUMENTS]
 
 Main uses:
   Run a server for etcdctl   pyetcd --data-dir demo.etcd
-  Test with Kubernetes       python -m pyetcd.testing --kubernetes, or pytest
+  Test with Kubernetes       pyetcd test-server --kubernetes, or pytest
   Migrate a running cluster  pyetcd migrate --from URL --data-dir copy.etcd
   Test conformance           pyetcd conformance run --server COMMAND
 

@@ -46,8 +46,7 @@ def version_text(release: str) -> str:
 def overview_text() -> str:
     """Return the part of the help between the usage and the server flags: description, commands and examples."""
     commands = "".join(f"  {name:<13}{summary}\n" for name, summary in SUMMARIES.items())
-    details = "Run 'pyetcd help COMMAND' for details. To start a test server or a Kubernetes\n"
-    details += "control plane, run 'python -m pyetcd.testing [--kubernetes]'."
+    details = "Run 'pyetcd help COMMAND' for details."
     return f"{DESCRIPTION}\n\nCommands:\n{commands}\n{details}\n\nExamples:\n{EXAMPLES}\n\n"
 
 

@@ -19,12 +19,10 @@ from pyetcd.cli.server_help import EXAMPLES
 from pyetcd.command_line.parser import CommandParser
 from pyetcd.operations.config.command_line import parse_command_line
 from pyetcd.operations.config.flags import FLAGS, Support
-from pyetcd.testing.__main__ import build_parser
 
 ROOT = command_tree()
-TEST_SERVER = build_parser()
-PARSERS = [*walk_commands(ROOT), TEST_SERVER]
-ACCEPT_SERVER_FLAGS = {"pyetcd migrate plan", "pyetcd migrate start", "pyetcd backup serve", TEST_SERVER.prog}
+PARSERS = list(walk_commands(ROOT))
+ACCEPT_SERVER_FLAGS = {"pyetcd migrate plan", "pyetcd migrate start", "pyetcd backup serve", "pyetcd test-server"}
 EXAMPLE = re.compile(r"^ *((?:pyetcd|python) [^>\n]*)", re.MULTILINE)
 
 
@@ -54,9 +52,8 @@ def test_every_command_has_a_description_valid_examples_and_help_for_each_option
     assert examples
     for words in examples:
         assert shlex.join(words).startswith(parser.prog)
-        top, arguments = (TEST_SERVER, words[3:]) if parser is TEST_SERVER else (ROOT, words[1:])
-        _, server_flags = top.parse_known_args(arguments)
-        assert not server_flags or top.selected_by(arguments).prog in ACCEPT_SERVER_FLAGS
+        _, server_flags = ROOT.parse_known_args(words[1:])
+        assert not server_flags or ROOT.selected_by(words[1:]).prog in ACCEPT_SERVER_FLAGS
         assert not parse_command_line(server_flags).positional
 
     for action in parser._actions:

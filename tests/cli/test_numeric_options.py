@@ -9,11 +9,10 @@ from pyetcd.cli.parser_tree import command_tree, walk_commands
 from pyetcd.command_line.option_types import MAX_INTEGER, MAX_SECONDS, Clamped, Duration, Integer, Size
 from pyetcd.launch.etcd_process import PYETCD
 from pyetcd.testing import Etcd
-from pyetcd.testing.__main__ import build_parser
 from tests.backup.archiver import BackupProcess
 
 HUGE = "9" * 30
-PARSERS = [*walk_commands(command_tree()), build_parser()]
+PARSERS = list(walk_commands(command_tree()))
 OPTIONS = {
     f"{parser.prog} {action.option_strings[0]}": action
     for parser in PARSERS

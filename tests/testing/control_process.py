@@ -1,4 +1,4 @@
-"""Run ``python -m pyetcd.testing`` as a subprocess, and call its control API."""
+"""Run ``pyetcd test-server`` as a subprocess, and call its control API."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from typing import Any
 import pytest
 
 PATIENCE = 60
-COMMAND = [sys.executable, "-m", "pyetcd.testing", "--port=0", "--control=0"]
+COMMAND = [sys.executable, "-m", "pyetcd.cli.main", "test-server", "--port=0", "--control=0"]
 
 
 class ControlProcess:
-    """A ``python -m pyetcd.testing`` subprocess, with methods that call its control API."""
+    """A ``pyetcd test-server`` subprocess, with methods that call its control API."""
 
     def __init__(self, *flags: str) -> None:
         self.process = subprocess.Popen([*COMMAND, *flags], stdout=subprocess.PIPE, text=True)

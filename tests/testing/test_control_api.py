@@ -1,4 +1,4 @@
-"""``python -m pyetcd.testing`` as used by tests in other languages."""
+"""``pyetcd test-server`` as used by tests in other languages."""
 
 from __future__ import annotations
 

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import json
 import subprocess
+import sys
 import time
 import urllib.request
 from pathlib import Path
 
 from pyetcd.launch.ports import free_port
+from tests.doc_pages import blocks
 from tests.servers import command_under_test
 
 PATIENCE = 60
@@ -37,3 +39,14 @@ def healthy(url: str, process: subprocess.Popen[bytes]) -> bool:
         except OSError:
             time.sleep(0.05)
     return False
+
+
+def test_go_example_of_the_guide_is_the_code_of_the_envtest_suite():
+    (example,) = blocks("guides/testing/kubernetes-operators.md", "go")
+    assert example.expandtabs(4) in (Path(__file__).parent / "envtest/existing_cluster_test.go").read_text().expandtabs(
+        4
+    )
+
+
+def test_test_server_also_runs_as_a_module():
+    assert b"--apiserver-flag" in subprocess.check_output([sys.executable, "-m", "pyetcd.testing", "--help"])

@@ -17,6 +17,8 @@ from pyetcd.launch.kube_apiserver import KubeAPIServer, parse_flags
 from pyetcd.launch.kube_controller_manager import KubeControllerManager
 from pyetcd.launch.program import NotReady, Program
 from pyetcd.launch.tools import find_tool, install_advice
+from pyetcd.operations.logs.logger import Logger
+from pyetcd.server.process.os_setup import raise_file_limit
 from pyetcd.state.mvcc.key_value_codec import value_of
 from pyetcd.testing.embedded_member import EmbeddedMember
 from pyetcd.testing.faults.injection_api import end_all_faults
@@ -36,7 +38,7 @@ from pyetcd.testing.kubernetes.checkpoint import (
 from pyetcd.testing.kubernetes.default_cluster import Cluster, default_cluster, environment_for
 from pyetcd.testing.kubernetes.late_writes import RemovedObjects
 from pyetcd.testing.kubernetes.manifests import Manifest, apply_manifests, keys_of, read_manifests
-from pyetcd.testing.kubernetes.operator_process import OperatorProcess
+from pyetcd.testing.kubernetes.operator_process import Operator, OperatorProcess
 from pyetcd.testing.kubernetes.proxy.proxies import Proxies
 from pyetcd.testing.kubernetes.resource_faults import ResourceFaults
 from pyetcd.testing.kubernetes.webhooks import WebhookMode, Webhooks
@@ -133,8 +135,8 @@ class ControlPlane:
         entrance = self._proxies.test if _DIRECT_FLAGS.isdisjoint(given) else server
         self.kubeconfig, self.certificate = entrance.kubeconfig, server.certificate
         self.url, self.token = entrance.url, server.token
-        self._operator_entrance = entrance
-        self._operators: list[tuple[Callable[[], object], Callable[[], object]]] = []
+        self._operator_entrance = self._default_entrance = entrance
+        self._operators: list[Operator] = []
         self._before_operator_stops: Callable[[bool], None] = lambda has_passed: None
         self._manager = KubeControllerManager(server, [manager], controller_manager_flags) if manager else None
         if self._manager is not None:
@@ -145,7 +147,8 @@ class ControlPlane:
         self._resources: set[Resource] = set()
         self._checkpoints: list[Checkpoint] = []
         self._loaded: list[Manifest] = []  # since the last reset or checkpoint
-        self._kubeconfigs = {path: path.read_bytes() for path in (self.kubeconfig, self._proxies.operator.kubeconfig)}
+        entrances = (entrance, self._proxies.operator, self._proxies.default)
+        self._kubeconfigs = {each.kubeconfig: each.kubeconfig.read_bytes() for each in entrances}
         self._running = ExitStack()
         self._process = 0  # the ID of the process in which the control plane is running
 
@@ -159,6 +162,7 @@ class ControlPlane:
             NotReady: If a program fails to start. Nothing is left running.
             ValueError: If the API server rejects a manifest.
         """
+        raise_file_limit(Logger())  # The proxy needs two sockets for each watch.
         with ExitStack() as started:
             started.enter_context(self.etcd)
             started.enter_context(self.api_server)
@@ -198,20 +202,34 @@ class ControlPlane:
 
     @property
     def operator_kubeconfig(self) -> Path:
-        """The kubeconfig file for the code under test. During a test, ``KUBECONFIG`` has the same path."""
+        """The kubeconfig file for the code under test. Its requests get the faults of ``--explore-faults``."""
         return self._operator_entrance.kubeconfig
 
+    @contextmanager
     def run_operator(
         self, command: str | Sequence[str | PathLike[str]], env: Mapping[str, str] | None = None
-    ) -> AbstractContextManager[None]:
+    ) -> Iterator[None]:
         """Run an operator as a subprocess during a ``with`` block. Fault exploration can crash and restart it.
+
+        At the end of the block, the process gets SIGTERM, and ten seconds later SIGKILL.
 
         Args:
             command: The command, as a string or a list of arguments.
             env: Additional environment variables.
         """
         process = OperatorProcess(command, {**environment_for(self.operator_kubeconfig), **(env or {})})
-        return self.manage_operator(start=process.start, stop=process.kill)
+        default, own = self._default_entrance, self._operator_entrance
+        if default is not own:  # The test may have passed on its KUBECONFIG, or have set a namespace in that file.
+            process.replace_text(str(default.kubeconfig), str(own.kubeconfig))
+            if (content := default.kubeconfig.read_bytes()) != self._kubeconfigs[default.kubeconfig]:
+                own.kubeconfig.write_bytes(content.replace(default.url.encode(), own.url.encode()))
+        self._proxies.is_default_explored = False
+
+        def stop() -> None:
+            with self._proxies.without_faults():  # An operator that is shutting down does not retry.
+                process.stop()
+
+        yield from self._operate(Operator(process.kill, process.start, is_subprocess=True), stop)
 
     @contextmanager
     def manage_operator(self, *, start: Callable[[], object], stop: Callable[[], object]) -> Iterator[None]:
@@ -221,8 +239,11 @@ class ControlPlane:
             start: Starts a new instance of the operator.
             stop: Stops that instance, and returns when it has stopped.
         """
-        start()
-        self._operators.append((stop, start))
+        yield from self._operate(Operator(stop, start, is_subprocess=False), stop)
+
+    def _operate(self, operator: Operator, stop: Callable[[], object]) -> Iterator[None]:
+        operator.start()
+        self._operators.append(operator)
         has_passed = False
         try:
             yield
@@ -231,7 +252,7 @@ class ControlPlane:
             try:
                 self._before_operator_stops(has_passed)
             finally:
-                self._operators.remove((stop, start))
+                self._operators.remove(operator)
                 stop()
 
     def load(self, *paths: str | PathLike[str]) -> None:
@@ -245,6 +266,7 @@ class ControlPlane:
             ValueError: If a file is invalid, or the API server rejects an object.
         """
         self._check_running()
+        self._proxies.test_writes.wait_until_open()
         if self._apply(read_manifests(map(Path, paths))) and self._manager is not None:
             self._manager.kill()  # A running garbage collector takes up to 30 seconds to notice a new resource.
             self._manager.launch()
@@ -317,7 +339,7 @@ class ControlPlane:
 
     def _as_default(self) -> AbstractContextManager[None]:
         return default_cluster(
-            Cluster(self.operator_kubeconfig, self._operator_entrance.url, self.token, self.certificate)
+            Cluster(self._default_entrance.kubeconfig, self._default_entrance.url, self.token, self.certificate)
         )
 
     def _apply(self, manifests: list[Manifest]) -> bool:

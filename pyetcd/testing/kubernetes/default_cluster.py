@@ -11,21 +11,21 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from functools import lru_cache, wraps
 from importlib.util import find_spec
+from inspect import ismethod
 from operator import attrgetter
 from pathlib import Path
 from typing import Any, NamedTuple
 from unittest.mock import patch
 from urllib.parse import urlsplit
 
+from pyetcd_entry.cluster_isolation import GENERATED_CLIENTS, OVERRIDES, private_directory, set_kubeconfig
+
 from pyetcd.go_compat.yaml import parse_yaml
 
 _HOME_CONFIG = "~/.kube/config"
 _POD_TOKEN = "/var/run/secrets/kubernetes.io/serviceaccount/token"
-_NO_CONFIG = f"{os.devnull}/this-fixture-must-request-control_plane"
-_OVERRIDES = ("KUBERNETES_SERVICE_HOST", "KUBERNETES_SERVICE_PORT", "KUBERNETES_MASTER", "HELM_KUBE")
-"""Prefixes of the environment variables that take precedence over KUBECONFIG."""
+_NO_CONFIG = "this-fixture-must-request-control_plane"
 _LIGHTKUBE = "lightkube.core.generic_client"
-_GENERATED_CLIENTS = ("kubernetes", "kubernetes.aio", "kubernetes_asyncio")
 
 
 class Cluster(NamedTuple):
@@ -48,7 +48,7 @@ _LIBRARIES = (
     *(
         _Library(f"{name}.client.api_client", "ApiClient", "update_params_for_auth", "configuration",
                  (f"{name}.client.configuration", "Configuration"), "host")
-        for name in _GENERATED_CLIENTS
+        for name in GENERATED_CLIENTS
     ),
     *(
         _Library("kr8s._api", "Api", method, "auth", ("kr8s._auth", "KubeAuth"), "server")
@@ -65,25 +65,116 @@ _LIBRARIES = (
 )  # fmt: skip
 
 
+class _Redirection:
+    """The open blocks of ``default_cluster``. Fixtures of different scopes can end them in any order.
+
+    The user's configuration returns only after the last block, because a thread can load it at any moment.
+    """
+
+    def __init__(self) -> None:
+        self._blocks: dict[object, Cluster | None] = {}
+        self._undo = ExitStack()
+        self._guarded: set[_Library] = set()
+        self._forbidden: set[tuple[str, int]] = set()
+        self._own_servers: set[tuple[str, int]] = set()
+        self._original_settings: dict[str, object] = {}
+
+    def begin(self, block: object, cluster: Cluster | None) -> None:
+        if not self._blocks:
+            self._save()
+        self._blocks[block] = cluster
+        if cluster:
+            self._own_servers.add(_address(cluster.url))
+        self._forbidden |= _configured_servers() - self._own_servers
+        for library in _LIBRARIES:
+            if self._forbidden and library not in self._guarded and _can_guard(library):
+                self._guarded.add(library)
+                _guard(library, self._forbidden, self._undo)
+        config = _loaded("lightkube.config.kubeconfig", "KubeConfig")
+        error = _loaded("lightkube.core.exceptions", "ConfigError")
+        if error and ismethod(getattr(config, "from_service_account", None)):  # In a Pod, it would raise KeyError.
+            self._undo.enter_context(
+                patch.object(config, "from_service_account", side_effect=error("disabled by pyetcd"))
+            )
+        self._apply()
+
+    def end(self, block: object) -> None:
+        self._blocks.pop(block, None)
+        if self._blocks:
+            self._apply()
+        else:
+            self._undo.close()
+
+    def _save(self) -> None:
+        def keep(module: str, path: str, initial: object = None) -> object:
+            """If the module is imported during the redirection, the attribute gets ``initial`` afterward."""
+            self._undo.callback(_assign, module, path, value := _loaded(module, path, initial))
+            return value
+
+        self._guarded, self._forbidden, self._own_servers = set(), set(), set()
+        names = ("KUBECONFIG", *OVERRIDES)
+        self._undo.callback(
+            os.environ.update, {name: os.environ[name] for name in os.environ if name.startswith(names)}
+        )
+        for name in {"KUBECONFIG", "KUBERNETES_MASTER"} - {*os.environ}:
+            self._undo.callback(os.environ.pop, name, None)
+        original = os.environ.get("KUBECONFIG", os.path.expanduser(_HOME_CONFIG))
+        for package in GENERATED_CLIENTS:
+            for module in (f"{package}.config", f"{package}.config.kube_config"):
+                keep(module, "KUBE_CONFIG_DEFAULT_LOCATION", original)
+            self._original_settings[package] = keep(f"{package}.client.configuration", "Configuration._default")
+            keep(f"{package}.client.api_client", "ApiClient._default")
+        keep("kr8s._api", "Api._instances", {})
+
+    def _apply(self) -> None:
+        cluster = next(filter(None, reversed(self._blocks.values())), None)
+        set_kubeconfig(str(cluster.kubeconfig if cluster else private_directory() / _NO_CONFIG))
+        for package, original in self._original_settings.items():
+            module = f"{package}.client.configuration"
+            settings: Any = original
+            if cluster and (configuration := _loaded(module, "Configuration")):
+                settings = configuration()
+                settings.host, settings.ssl_ca_cert, settings.proxy = cluster.url, str(cluster.certificate), None
+                settings.api_key = dict.fromkeys(("authorization", "BearerToken"), f"Bearer {cluster.token}")
+            _assign(module, "Configuration._default", settings)
+            _assign(f"{package}.client.api_client", "ApiClient._default", None)
+        _assign("kr8s._api", "Api._instances", {})  # kr8s.api() returns any client that still exists.
+
+
+_REDIRECTION = _Redirection()
+
+
 @contextmanager
 def default_cluster(cluster: Cluster | None) -> Iterator[None]:
-    """Point the default configuration to ``cluster`` during the block. With None, loading it fails."""
-    kubeconfig = str(cluster.kubeconfig) if cluster else _NO_CONFIG
-    forbidden = _configured_servers() - {_address(cluster.url) if cluster else None}
-    with ExitStack() as undo:
-        for library in _LIBRARIES:
-            _guard(library, forbidden, undo)
-        for package in _GENERATED_CLIENTS:
-            _redirect_generated_client(package, kubeconfig, cluster, undo)
-        _replace("kr8s._api", "Api._instances", {}, {}, undo)  # kr8s.api() returns any client that still exists.
-        if error := _loaded("lightkube.core.exceptions", "ConfigError"):  # In a Pod, it would raise KeyError.
-            config = _loaded("lightkube.config.kubeconfig", "KubeConfig")
-            undo.enter_context(patch.object(config, "from_service_account", side_effect=error("disabled by pyetcd")))
-        saved = {name: os.environ.pop(name) for name in list(os.environ) if name.startswith(_OVERRIDES)}
-        undo.callback(os.environ.update, saved | {name: os.environ[name] for name in {"KUBECONFIG"} & {*os.environ}})
-        undo.callback(os.environ.pop, "KUBECONFIG", None)
-        os.environ["KUBECONFIG"] = kubeconfig
+    """Point the default configuration to ``cluster`` during the block.
+
+    With None, loading the configuration fails, unless another open block has a cluster.
+    """
+    block = object()
+    try:
+        _REDIRECTION.begin(block, cluster)
         yield
+    finally:
+        _REDIRECTION.end(block)
+
+
+def describe_users_cluster() -> str:
+    """Name the cluster of the default configuration, or return an empty string if there is none."""
+    for content in _kubeconfigs():
+        with suppress(ValueError, LookupError, TypeError):
+            if context := parse_yaml(content)["current-context"]:
+                return f"context {context!r}"
+    return ", ".join(f"cluster at {host}:{port}" for host, port in sorted(_configured_servers()))
+
+
+def unguarded_libraries() -> list[str]:
+    """Return the loaded client libraries whose existing clients are not kept from the user's cluster."""
+    packages = {"pykube"}
+    for library in _LIBRARIES:
+        package, is_generated, _ = library.module.partition(".client.")
+        if not _can_guard(library):  # A generated client can import its modules on first use.
+            packages.add(library.module if is_generated else package.partition(".")[0])
+    return sorted({name.partition(".")[0] for name in packages if name in sys.modules})
 
 
 def check_kopf_login() -> None:
@@ -98,7 +189,7 @@ def check_kopf_login() -> None:
 
 def environment_for(kubeconfig: Path) -> dict[str, str]:
     """Return this process's environment, with ``kubeconfig`` as the only way to a cluster."""
-    kept = {name: value for name, value in os.environ.items() if not name.startswith(_OVERRIDES)}
+    kept = {name: value for name, value in os.environ.items() if not name.startswith(OVERRIDES)}
     return kept | {"KUBECONFIG": str(kubeconfig)}
 
 
@@ -109,37 +200,19 @@ def _loaded(module: str, path: str, default: Any = None) -> Any:
         return default
 
 
-def _replace(module: str, path: str, value: object, initial: object, undo: ExitStack) -> None:
-    """Set an attribute until ``undo`` closes. If the module is imported meanwhile, it then gets ``initial``."""
+def _assign(module: str, path: str, value: object) -> None:
     owner, _, name = path.rpartition(".")
-
-    def assign(new: object) -> None:
-        if hasattr(found := _loaded(module, owner), name):
-            setattr(found, name, new)
-
-    undo.callback(assign, _loaded(module, path, initial))
-    assign(value)
+    if hasattr(found := _loaded(module, owner), name):
+        setattr(found, name, value)
 
 
-def _redirect_generated_client(package: str, kubeconfig: str, cluster: Cluster | None, undo: ExitStack) -> None:
-    original = os.environ.get("KUBECONFIG", os.path.expanduser(_HOME_CONFIG))
-    for module in (f"{package}.config", f"{package}.config.kube_config"):  # They read KUBECONFIG on import.
-        _replace(module, "KUBE_CONFIG_DEFAULT_LOCATION", kubeconfig, original, undo)
-    module = f"{package}.client.configuration"
-    settings = _loaded(module, "Configuration._default")
-    if cluster and (configuration := _loaded(module, "Configuration")):
-        settings = configuration()
-        settings.host, settings.ssl_ca_cert, settings.proxy = cluster.url, str(cluster.certificate), None
-        settings.api_key = dict.fromkeys(("authorization", "BearerToken"), f"Bearer {cluster.token}")
-    _replace(module, "Configuration._default", settings, None, undo)
-    _replace(f"{package}.client.api_client", "ApiClient._default", None, None, undo)
+def _can_guard(library: _Library) -> bool:
+    return bool(_loaded(*library.settings_class) and _loaded(library.module, f"{library.client}.{library.send}"))
 
 
 def _guard(library: _Library, forbidden: set[tuple[str, int]], undo: ExitStack) -> None:
     """Make the requests to a ``forbidden`` server fail, unless the client is configured for it during the block."""
     client, settings_class = _loaded(library.module, library.client), _loaded(*library.settings_class)
-    if not (forbidden and settings_class and hasattr(client, library.send)):
-        return
     create, send = settings_class.__init__, getattr(client, library.send)
 
     @wraps(create)
@@ -167,11 +240,17 @@ def _configured_servers() -> set[tuple[str, int]]:
     servers = set()
     with suppress(KeyError, ValueError):
         servers.add((os.environ["KUBERNETES_SERVICE_HOST"], int(os.environ["KUBERNETES_SERVICE_PORT"])))
-    for name in (_HOME_CONFIG, *os.environ.get("KUBECONFIG", "").split(os.pathsep)):
-        with suppress(OSError, ValueError, LookupError, TypeError):  # No client can use such a file either.
-            if os.path.isfile(path := os.path.expanduser(name)):
-                servers |= _servers_in(Path(path).read_bytes())
+    for content in _kubeconfigs():
+        with suppress(ValueError, LookupError, TypeError):  # No client can use such a file either.
+            servers |= _servers_in(content)
     return servers
+
+
+def _kubeconfigs() -> Iterator[bytes]:
+    for name in (*os.environ.get("KUBECONFIG", "").split(os.pathsep), _HOME_CONFIG):
+        with suppress(OSError):
+            if os.path.isfile(path := os.path.expanduser(name)):
+                yield Path(path).read_bytes()
 
 
 @lru_cache(16)

@@ -5,14 +5,24 @@ from __future__ import annotations
 import os
 import subprocess
 import sys
-from collections.abc import Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Mapping, Sequence
 from os import PathLike
+from typing import NamedTuple
 
+from pyetcd.launch.polling import poll
 from pyetcd.launch.split_command_line import split_command
 from pyetcd.launch.temporary_process import start_process
 
-_SIGKILL = 9
+_SIGKILL, _SIGTERM = 9, 15
+STOP_SECONDS = 10.0
+
+
+class Operator(NamedTuple):
+    """How fault exploration restarts a running operator."""
+
+    crash: Callable[[], object]
+    start: Callable[[], object]
+    is_subprocess: bool
 
 
 class OperatorProcess:
@@ -23,15 +33,45 @@ class OperatorProcess:
         self._environment, self._directory = environment, os.getcwd()
         self._process: subprocess.Popen[bytes] | None = None
 
+    def replace_text(self, old: str, new: str) -> None:
+        """Replace ``old`` in the arguments and in the environment."""
+        self._command = [each.replace(old, new) for each in self._command]
+        self._environment = {name: value.replace(old, new) for name, value in self._environment.items()}
+
     def start(self) -> None:
         self._process = start_process(
             self._command, env=self._environment, cwd=self._directory, stdin=subprocess.DEVNULL, process_group=0
         )
 
+    def stop(self) -> None:
+        """Send SIGTERM, and kill the processes that are left after STOP_SECONDS."""
+        self._end(is_graceful=True)
+
     def kill(self) -> None:
+        self._end(is_graceful=False)
+
+    def _end(self, is_graceful: bool) -> None:
         process, self._process = self._process, None
-        if process is not None:
-            with suppress(ProcessLookupError, PermissionError):  # macOS raises the latter if all members have exited.
-                os.killpg(process.pid, _SIGKILL)
-            if (status := process.wait()) != -_SIGKILL:
-                print(f"The operator {self._command[0]} exited by itself with status {status}.", file=sys.stderr)
+        if process is None:
+            return
+        if (status := process.poll()) is not None:
+            print(f"The operator {self._command[0]} exited by itself with status {status}.", file=sys.stderr)
+        has_ended = False
+        try:
+            if is_graceful and _signal_group(process.pid, _SIGTERM):
+                has_ended = bool(
+                    poll(lambda: process.poll() is not None and not _signal_group(process.pid, 0), STOP_SECONDS, 0.01)
+                )
+        finally:
+            if not has_ended:
+                _signal_group(process.pid, _SIGKILL)
+            process.wait()
+
+
+def _signal_group(group: int, number: int) -> bool:
+    """Return whether the group still has a process."""
+    try:
+        os.killpg(group, number)
+    except (ProcessLookupError, PermissionError):  # macOS raises the latter if all members have exited.
+        return False
+    return True

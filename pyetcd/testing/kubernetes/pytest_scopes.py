@@ -3,27 +3,33 @@
 from __future__ import annotations
 
 from collections.abc import Generator, Iterable
-from contextlib import ExitStack
+from contextlib import ExitStack, nullcontext
 from functools import partial
 from typing import Any
 
 import pytest
+from pyetcd_entry.cluster_isolation import SETTING
 
 from pyetcd.testing.kubernetes.control_plane import ControlPlane
-from pyetcd.testing.kubernetes.default_cluster import default_cluster
+from pyetcd.testing.kubernetes.default_cluster import default_cluster, describe_users_cluster, unguarded_libraries
 
 
 class WideFixtures:
-    """A pytest plugin that makes the control plane the default cluster while such a fixture starts and ends.
+    """A pytest plugin that makes the control plane the default cluster for as long as such a fixture exists.
 
-    Tests without a control plane can run in between, and the fixture can end during one of them. A fixture that does
-    not request a control plane is also kept from the user's cluster, unless one of ``other_tests`` shares it.
+    A fixture that does not request a control plane is also kept from the user's cluster while it starts and ends,
+    unless one of ``other_tests`` shares it. ``first_wide_test`` is the first test with such a fixture.
 
     Attributes:
         planes: The control plane of each active fixture that depends on one, by the fixture's name.
     """
 
-    def __init__(self, other_tests: Iterable[pytest.Item]) -> None:
+    def __init__(
+        self, other_tests: Iterable[pytest.Item], first_wide_test: pytest.Item | None, is_isolated: bool
+    ) -> None:
+        self._first_wide_test = None if is_isolated else first_wide_test
+        self._users_cluster = "" if is_isolated else describe_users_cluster()
+        self._unredirected: set[object] = set()  # the active module and class fixtures of other tests
         self._other_tests = set(other_tests)
         self._is_other_test = False
         self._shared: dict[object, set[str]] = {}  # the fixtures of other tests, by their class, module and session
@@ -36,9 +42,40 @@ class WideFixtures:
         name = request.fixturename or ""
         self.planes[name] = plane
         request.addfinalizer(lambda: self.planes.pop(name, None))
+        redirection = ExitStack()
+        request.addfinalizer(redirection.close)
+        redirection.enter_context(plane._as_default())
 
     def plane_of(self, names: Iterable[str]) -> ControlPlane | None:
         return next((self.planes[name] for name in names if name in self.planes), None)
+
+    @pytest.hookimpl(wrapper=True)
+    def pytest_runtestloop(self) -> Generator[None, Any, Any]:
+        with nullcontext() if self._other_tests else default_cluster(None):
+            return (yield)
+
+    @pytest.hookimpl(trylast=True)
+    def pytest_runtest_teardown(self, item: pytest.Item, nextitem: pytest.Item | None) -> None:
+        """End the module fixtures of other tests while their cleanup can still reach the user's cluster."""
+        if self._unredirected and nextitem is self._first_wide_test is not None:
+            state = getattr(item.session, "_setupstate", None)  # pytest has no public API to end a scope.
+            if teardown := getattr(state, "teardown_exact", None):
+                teardown(item.session)
+
+    @pytest.hookimpl(wrapper=True)
+    def pytest_runtest_makereport(self) -> Generator[None, Any, Any]:
+        """Attach the lines for the summary, which another process prints under pytest-xdist."""
+        report = yield
+        if self._users_cluster and report.when == "teardown":
+            report.pyetcd_notices = [
+                f"tests can still reach your Kubernetes {self._users_cluster}. "
+                f"To hide it, set {SETTING} = true in pytest's configuration.",
+                *(
+                    f"cannot guard {name}: a client that was created before a test still uses your cluster."
+                    for name in unguarded_libraries()
+                ),
+            ]
+        return report
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtest_setup(self, item: pytest.Item) -> None:
@@ -51,6 +88,9 @@ class WideFixtures:
         if plane := self.plane_of(fixturedef.argnames):
             self.add(request, plane)
         elif self._is_other_test or request.fixturename in self._shared.get(request.node, ()):
+            if request.scope != "session":
+                self._unredirected.add(fixturedef)
+                request.addfinalizer(partial(self._unredirected.discard, fixturedef))
             return (yield)
         plane = plane or self.plane_of(request.fixturenames)
         redirect = plane._as_default if plane else partial(default_cluster, None)

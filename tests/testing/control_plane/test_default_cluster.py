@@ -16,6 +16,7 @@ def test_clients_and_wide_fixtures_leave_the_users_cluster_unchanged(plane, api,
     with plane.checkpoint():
         output = run_pytest(tmp_path, **users_environment(plane, tmp_path), **assets())
         assert "9 passed" in output and "ERROR" not in output, output
+        assert "context 'it'" in output and "cannot guard" not in output, output
         assert plane.reset() == []
 
 

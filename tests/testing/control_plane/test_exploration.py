@@ -8,10 +8,12 @@ from xml.etree import ElementTree
 
 import pytest
 
-from pyetcd.testing.kubernetes.exploration.explorer import Explorer, Settings
+from pyetcd.testing.kubernetes.exploration.explorer import Alarm, Explorer, Settings
 from pyetcd.testing.kubernetes.exploration.final_state import Change, ExpectedState
 from pyetcd.testing.kubernetes.exploration.plugin import FaultExploration
 from pyetcd.testing.kubernetes.exploration.points import Step, Vocabulary
+from pyetcd.testing.kubernetes.exploration.report import describe_alarm, group_alarms
+from pyetcd.testing.kubernetes.exploration.run import Run
 from pyetcd.testing.kubernetes.exploration.watch_stream import WatchStream
 from tests.testing.control_plane.planes import assets
 from tests.testing.control_plane.suite_runner import SUITES, guide_files, run_pytest
@@ -62,6 +64,40 @@ def test_fixed_operator_of_the_guide_raises_no_alarm(tmp_path):
         tmp_path, "test_greetings.py::test_greeting_gets_one_config_map", "--explore-faults", **assets()
     )
     assert output.splitlines()[-1].startswith("1 passed") and "hello#1 passed" in output, output
+
+
+@pytest.mark.all
+def test_own_requests_raise_no_alarm_and_an_alarm_survives_ctrl_c(tmp_path):
+    shutil.copy(SUITES / "subprocess_operator.py", tmp_path / "test_a.py")
+    variants = [f"--explore-variant={each}" for each in ("crash:*", "fail:*configmaps*", "fail:*webhook*")]
+    output = run_pytest(tmp_path, *variants, "-o", "control_plane_isolation=true", HOME=str(tmp_path), **assets())
+    assert "1 failed, 2 passed" in output and "test_webhook: variants: 1 passed\n" in output, output
+    assert all("interrupted#1 (not repeated yet)" in part for part in output.split("= FAILURES =")), output
+
+
+def test_limit_alternates_the_kinds_of_fault():
+    def execute(run):
+        for name in "abc":
+            run.traffic.count(Step("create", "secrets", name, "", ("lost", "fail", "crash")))
+
+    explorer = Explorer(Settings(), execute, print)
+    explorer.explore([], limit=4)
+    tried = [name.partition(":")[0] for name, verdict in explorer.verdicts.items() if verdict != "not run"]
+    assert tried == ["lost", "fail", "crash", "lost"]
+
+
+def test_equal_differences_are_shown_once():
+    alarms = [Alarm(Run(f"lost:{number}", Vocabulary(), [], 1, 1), True) for number in range(3)]
+    for alarm, text in zip(alarms, ("stale", "duplicate", "stale"), strict=True):
+        alarm.run.differences = [text]
+    report = "".join(describe_alarm(each, group[0], []) for group in group_alarms(alarms) for each in group)
+    assert report.count("stale") == report.count("duplicate") == report.count("same as for lost:0") == 1
+
+
+def test_missing_subtree_is_one_difference():
+    assert differences([[secret(status={"a": 1, "b": {"c": 2}})]] * 2, [secret()]) == [
+        "secrets/a: status: expected 2 fields (a, b.c), found nothing"
+    ]
 
 
 def secret(name="a", **fields):

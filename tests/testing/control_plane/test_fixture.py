@@ -92,11 +92,12 @@ def test_command_offers_reset_and_faults_to_kubectl(monkeypatch, tmp_path):
         return subprocess.run(["sh", "-c", script], cwd=tmp_path, capture_output=True, text=True).stdout
 
     monkeypatch.setenv(*assets().popitem())
-    control = ControlProcess("--kubernetes")
+    control = ControlProcess("--apiserver-flag", "--service-cluster-ip-range=10.9.0.0/24")
     with control.process:
         try:
             export = control.process.stdout.readline()
             assert control.ask("POST", "/load", f"path={CRD_FILE}")["kubeconfig"] in export
+            assert "10.9.0.1" in kubectl("get services")
             control.ask("POST", "/checkpoint")
             control.ask("POST", "/faults/fail_write", "resource=cm&applied=true&nth=1")
             assert "timed out" in kubectl("create configmap a")

@@ -1,8 +1,8 @@
-// A test on the control plane of `python -m pyetcd.testing --kubernetes`. Export the KUBECONFIG that the command prints,
-// and set PYETCD_CONTROL to the URL of its control API.
+// A test on the control plane of `pyetcd test-server --kubernetes`. Set PYETCD_CONTROL to the URL of its control API.
 package envtest
 
 import (
+	"encoding/json"
 	"io"
 	"net/http"
 	"os"
@@ -12,6 +12,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/tools/clientcmd"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/envtest"
 )
@@ -36,12 +37,27 @@ func control(t *testing.T, path string) {
 	}
 }
 
-func TestConflict(t *testing.T) {
-	if os.Getenv("KUBECONFIG") == "" || os.Getenv("PYETCD_CONTROL") == "" {
-		t.Fatal("set KUBECONFIG and PYETCD_CONTROL to the values that the control plane printed")
+// testEnvironment asks the test server for its kubeconfig. Without Config, envtest would use the default cluster.
+func testEnvironment(t *testing.T) *envtest.Environment {
+	url := os.Getenv("PYETCD_CONTROL")
+	if url == "" {
+		t.Fatal("set PYETCD_CONTROL to the control URL that pyetcd test-server --kubernetes prints")
 	}
+	response, err := http.Get(url)
+	must(t, err)
+	defer response.Body.Close()
+	var state struct{ Kubeconfig string }
+	must(t, json.NewDecoder(response.Body).Decode(&state))
+	content, err := os.ReadFile(state.Kubeconfig)
+	must(t, err)
+	config, err := clientcmd.RESTConfigFromKubeConfig(content)
+	must(t, err)
 	existing := true
-	config, err := (&envtest.Environment{UseExistingCluster: &existing}).Start()
+	return &envtest.Environment{UseExistingCluster: &existing, Config: config}
+}
+
+func TestConflict(t *testing.T) {
+	config, err := testEnvironment(t).Start()
 	must(t, err)
 	t.Cleanup(func() { control(t, "/reset") })
 	kube, err := client.New(config, client.Options{})

@@ -1,4 +1,4 @@
-// An operator test that follows controller-runtime's documentation. KUBEBUILDER_ASSETS selects the etcd binary.
+// An operator test that follows controller-runtime's documentation. TEST_ASSET_ETCD selects the etcd binary.
 package envtest
 
 import (
@@ -21,7 +21,9 @@ func TestReconciler(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer environment.Stop()
-	manager, err := ctrl.NewManager(config, ctrl.Options{})
+	options := ctrl.Options{}
+	options.Metrics.BindAddress = "0"
+	manager, err := ctrl.NewManager(config, options)
 	if err != nil {
 		t.Fatal(err)
 	}

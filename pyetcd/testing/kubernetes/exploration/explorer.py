@@ -7,6 +7,7 @@ import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
+from itertools import zip_longest
 from typing import NamedTuple
 
 from pyetcd.testing.kubernetes.exploration.final_state import ExpectedState
@@ -34,7 +35,7 @@ class Settings:
 
 class Alarm(NamedTuple):
     run: Run
-    has_recurred: bool
+    has_recurred: bool | None  # None until the variant has been repeated
 
 
 class CleanRunFailed(Exception):
@@ -42,14 +43,21 @@ class CleanRunFailed(Exception):
 
 
 class Explorer:
-    """Explores one test. ``execute`` runs the test, and ``progress`` shows a line.
+    """Explores one test. ``execute`` runs the test, ``progress`` shows a line, and ``on_alarm`` a new alarm.
 
     Attributes:
         verdicts: The verdict of each selected variant.
         unexplored: Why the test has no write to explore, if that is the case.
     """
 
-    def __init__(self, settings: Settings, execute: Callable[[Run], None], progress: Callable[[str], None]) -> None:
+    def __init__(
+        self,
+        settings: Settings,
+        execute: Callable[[Run], None],
+        progress: Callable[[str], None],
+        on_alarm: Callable[[], None] = lambda: None,
+    ) -> None:
+        self._on_alarm = on_alarm
         self._settings, self._execute, self._progress = settings, execute, progress
         self._vocabulary = Vocabulary()
         self._is_confirmed = False
@@ -63,13 +71,15 @@ class Explorer:
     def explore(self, patterns: Sequence[str], limit: int | None) -> None:
         """Run the variants that match ``patterns``, or all variants. Raises CleanRunFailed."""
         first = self._run_clean(self._settings.settle)
+        if first.has_steps_of_test:
+            first = self._run_clean(self._settings.settle)
         if not any("fail" in step.faults for step in first.traffic.steps):
             self.unexplored = _explain_no_writes(first)
         if not first.traffic.steps:
             return
         self._learn(first, self._run_clean(self._settings.settle))
         done: set[str] = set()
-        while waiting := [each for each in self._select(patterns) if each not in done]:
+        while waiting := [each for each in _alternate_faults(self._select(patterns)) if each not in done]:
             self.verdicts |= dict.fromkeys(waiting, NOT_RUN)
             if len(done) == limit:
                 break
@@ -82,7 +92,7 @@ class Explorer:
 
     def _select(self, patterns: Sequence[str]) -> list[str]:
         if not patterns:
-            return sorted(self._variants, key=lambda each: list(FAULTS).index(each.partition(":")[0]))
+            return list(self._variants)
         selected = []
         for pattern in patterns:
             is_name = pattern.partition(":")[0] in FAULTS and pattern.rpartition("#")[2].isdecimal()
@@ -123,7 +133,10 @@ class Explorer:
             return PASSED if run.is_reached else NOT_REACHED
         if any(fnmatchcase(variant, pattern) for pattern in self._settings.accept):
             return ACCEPTED
-        self.alarms.append(Alarm(run, self._run(variant).has_alarm))
+        self.verdicts[variant] = FAILED
+        self.alarms.append(Alarm(run, None))
+        self._on_alarm()
+        self.alarms[-1] = Alarm(run, self._run(variant).has_alarm)
         return FAILED
 
     def _correct_expected_state(self) -> bool:
@@ -138,10 +151,16 @@ class Explorer:
         return True
 
 
+def _alternate_faults(variants: list[str]) -> list[str]:
+    """Take turns among the kinds of fault, so that a limited or interrupted exploration has tried each kind."""
+    kinds = ([each for each in dict.fromkeys(variants) if each.startswith(f"{fault}:")] for fault in FAULTS)
+    return [each for turn in zip_longest(*kinds) for each in turn if each]
+
+
 def _explain_no_writes(run: Run) -> str:
     if run.traffic.log:
         return "the operator connected, but made no successful write. Make the test wait for the operator's result"
     return (
-        "no request arrived through KUBECONFIG. The operator probably did not start, or it uses "
-        "control_plane.kubeconfig instead of control_plane.operator_kubeconfig"
+        "no request arrived from the operator. It probably did not start, or it uses another file than "
+        "control_plane.operator_kubeconfig"
     )

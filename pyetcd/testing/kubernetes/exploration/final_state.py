@@ -65,10 +65,15 @@ class ExpectedState:
     def differences(self, changes: list[Change]) -> list[str]:
         expected, found = self._clean[0], self._fields(changes)
         lines, miscounted = [], set()
+        subtrees = _one_sided_subtrees(expected, found, self.unstable)
         for key in sorted(expected.keys() | found.keys()):
             (name, path), wanted, values = key, expected.get(key, []), found.get(key, [])
             is_tolerated = key in self.unstable and any(len(each.get(key, ())) == len(values) for each in self._clean)
             if wanted == values or is_tolerated or name in miscounted:
+                continue
+            if len(paths := subtrees.get(key, [])) > 1:
+                if path == paths[0]:
+                    lines.append(self._describe_subtree(name, paths, is_missing=bool(wanted)))
                 continue
             if path != _EXISTENCE:
                 lines.append(f"{name}: {path}: {self._contrast(name, wanted, values)}")
@@ -81,6 +86,12 @@ class ExpectedState:
             for first, copy in self._copies
             if first in found and copy in found and found[first] != found[copy]
         ]
+
+    def _describe_subtree(self, name: str, paths: list[str], is_missing: bool) -> str:
+        root = commonprefix(paths).rpartition(".")[0]  # noqa: RUF071  # These are not file paths.
+        shown = ", ".join(each.removeprefix(f"{root}.") for each in paths[:3]) + ", ..." * (len(paths) > 3)
+        fields = [f"{len(paths)} fields ({shown})"]
+        return f"{name}: {root}: {self._contrast(name, fields * is_missing, fields * (not is_missing))}"
 
     def _contrast(self, name: str, *sides: list[str]) -> str:
         texts = [", ".join(each) or (_UNCHANGED if name in self._existing else _ABSENT) for each in sides]
@@ -138,6 +149,23 @@ class ExpectedState:
             yield path, "<address>"
         elif value is not None:
             yield path, json.dumps(value, ensure_ascii=False)
+
+
+def _one_sided_subtrees(expected: Fields, found: Fields, unstable: set[tuple[str, str]]) -> Fields:
+    """For each field in a subtree that only one side has, return the paths of all fields in that subtree."""
+
+    def parents(name: str, path: str) -> list[tuple[str, str]]:
+        return [(name, path[:at]) for at, character in enumerate(path) if character == "."]
+
+    subtrees = {}
+    for one, other in ((expected, found), (found, expected)):
+        present = {parent for key in other for parent in parents(*key)}
+        by_root: Fields = defaultdict(list)
+        for key in sorted(one.keys() - other.keys() - unstable):
+            if root := next((each for each in parents(*key) if each not in present), None):
+                by_root[root].append(key[1])
+                subtrees[key] = by_root[root]
+    return subtrees
 
 
 def _with_relative_generation(found: dict[str, Any]) -> dict[str, Any]:

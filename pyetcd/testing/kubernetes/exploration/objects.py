@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from typing import Any
 
 from pyetcd.pb import rpc_pb2 as rpc
@@ -15,6 +16,9 @@ from pyetcd.testing.kubernetes.control_plane import ControlPlane
 from pyetcd.testing.kubernetes.exploration.final_state import Change
 from pyetcd.testing.kubernetes.exploration.points import is_explored
 from pyetcd.testing.kubernetes.proxy.request import Request
+
+_WEBHOOK_OWNERS = (b"/registry/mutatingwebhookconfigurations/", b"/registry/validatingwebhookconfigurations/", CRDS)
+_LOCAL_URL = re.compile(rb"https://(127\.0\.0\.1|localhost):(\d{1,5})")
 
 
 class StoredObjects:
@@ -43,6 +47,12 @@ class StoredObjects:
                 ],
             )
         return self._changes
+
+    def webhook_addresses(self) -> set[tuple[str, int]]:
+        """Return the local addresses that webhooks name. URLs are plain text in both JSON and protobuf."""
+        current = self.plane.etcd._on_member(read_objects)
+        owners = [kv for key, kv in current.items() if key.startswith(_WEBHOOK_OWNERS) and b"webhook" in key + kv]
+        return {(host.decode(), int(port)) for kv in owners for host, port in _LOCAL_URL.findall(value_of(kv))}
 
     def revision(self) -> int:
         async def read(embedded: EmbeddedMember) -> int:

@@ -23,7 +23,7 @@ from pyetcd.testing.kubernetes.control_plane import ControlPlane
 from pyetcd.testing.kubernetes.exploration.explorer import NOT_REACHED, CleanRunFailed, Explorer, Settings
 from pyetcd.testing.kubernetes.exploration.objects import StoredObjects
 from pyetcd.testing.kubernetes.exploration.points import FAULTS
-from pyetcd.testing.kubernetes.exploration.report import describe_alarm, summarize
+from pyetcd.testing.kubernetes.exploration.report import describe_alarm, group_alarms, summarize
 from pyetcd.testing.kubernetes.exploration.run import Run
 from pyetcd.testing.kubernetes.exploration.traffic import Interceptor
 
@@ -53,6 +53,7 @@ class FaultExploration:
         """Give the code under test its own port."""
         plane._proxies.intercept_operator = self._interceptors[plane] = Interceptor(plane.token)
         plane._operator_entrance = plane._proxies.operator
+        plane._default_entrance = plane._proxies.default
         plane._before_operator_stops = partial(self._finish, is_last=False)
 
     @contextmanager
@@ -62,12 +63,15 @@ class FaultExploration:
             self._run.objects = self._objects = self._objects or StoredObjects(plane)
             self._run.traffic.start_revision = self._objects.revision()
             self._interceptors[plane].traffic = self._run.traffic
+            plane._proxies.was_default_explored = False
         else:
             item.user_properties.append((PROPERTY, "unexplored: add control_plane to the arguments of the test"))
         try:
             yield
         finally:
             self._interceptors[plane].traffic = None
+            if self._run is not None and not plane._proxies.is_default_explored:
+                self._run.has_steps_of_test = plane._proxies.was_default_explored
 
     def _finish(self, has_passed: bool, is_last: bool = True) -> None:
         if self._run is not None and not self._run.traffic.is_closed:
@@ -125,24 +129,39 @@ class FaultExploration:
         else:
             reports = self._explore(item, settings)
         wider = _report(item, "teardown", partial(item.session._setupstate.teardown_exact, nextitem))
-        for report in (*reports[:-1], wider if wider.failed else reports[-1]):
-            report.user_properties = list(item.user_properties)
-            item.ihook.pytest_runtest_logreport(report=report)
-        item.ihook.pytest_runtest_logfinish(nodeid=item.nodeid, location=item.location)
+        _log(item, [*reports[:-1], wider if wider.failed else reports[-1]])
         return True
 
     def _explore(self, item: pytest.Item, settings: Settings) -> list[pytest.TestReport]:
         self._objects, self._clean_reports, started = None, [], time.monotonic()
         execute = partial(self._execute, item, list(item.user_properties))
-        explorer = Explorer(settings, execute, partial(self._show_progress, item))
+        for plane in self._interceptors:
+            plane._proxies.is_default_explored = not any(each.is_subprocess for each in plane._operators)
+
+        def show_alarm() -> None:
+            group = next(each for each in group_alarms(explorer.alarms) if each[-1] is explorer.alarms[-1])
+            self._show_progress(item, describe_alarm(group[-1], group[0], self._command(item)))
+
+        explorer = Explorer(settings, execute, partial(self._show_progress, item), show_alarm)
         try:
             explorer.explore(self._patterns, self._config.getoption("pyetcd_explore_limit"))
         except CleanRunFailed:
             explorer.unexplored = f"the test did not pass in run {len(self._clean_reports)} without faults"
-        item.user_properties.append((PROPERTY, summarize(explorer)))
+        except (KeyboardInterrupt, pytest.exit.Exception):
+            if explorer.alarms:
+                _log(item, self._conclude(item, explorer, started))
+            self._summaries[item.nodeid] = f"interrupted, {summarize(explorer)}" if explorer.verdicts else "interrupted"
+            raise
+        return self._conclude(item, explorer, started)
+
+    def _command(self, item: pytest.Item) -> list[str]:
         file = os.path.relpath(item.path, self._config.invocation_params.dir)
-        command = ["pytest", f"{file}::{item.nodeid.partition('::')[2]}", *self._options]
-        problems = [describe_alarm(each, command) for each in explorer.alarms]
+        return ["pytest", f"{file}::{item.nodeid.partition('::')[2]}", *self._options]
+
+    def _conclude(self, item: pytest.Item, explorer: Explorer, started: float) -> list[pytest.TestReport]:
+        item.user_properties.append((PROPERTY, summarize(explorer)))
+        groups = group_alarms(explorer.alarms)
+        problems = [describe_alarm(each, group[0], self._command(item)) for group in groups for each in group]
         problems += [
             f"{name} was not reached. Run --explore-faults without --explore-variant to see the current variants"
             for name in self._patterns
@@ -154,7 +173,7 @@ class FaultExploration:
         if problems:
             result.longrepr = "\n\n".join(filter(None, (*problems, result.longreprtext)))
             result.outcome = "failed"
-            result.sections = [(f"Output of {run.variant}", run.output) for run, _ in explorer.alarms if run.output]
+            result.sections = [(f"Output of {run.variant}", run.output) for (run, _), *_ in groups if run.output]
         return reports
 
     def _execute(self, item: Any, properties: list[tuple[str, object]], run: Run) -> None:
@@ -168,7 +187,10 @@ class FaultExploration:
             patch.setattr(self, "_run", run)
             if run.variant and self._config.getoption("tbstyle", "") == "auto":
                 patch.setattr(self._config.option, "tbstyle", "short")
-            reports = runtestprotocol(item, log=False, nextitem=item.parent)  # The parent keeps wider fixtures alive.
+            try:
+                reports = runtestprotocol(item, log=False, nextitem=item.parent)  # This keeps wider fixtures alive.
+            finally:  # After Ctrl-C, pytest ends the fixtures without the teardown hook.
+                self.pytest_runtest_teardown()
         run.failure += "\n".join(each.longreprtext or f"{each.when} failed" for each in reports if each.failed)
         run.is_skipped = any(each.skipped or hasattr(each, "wasxfail") for each in reports)
         run.output = "".join(text for _, text in reports[-1].sections)
@@ -192,6 +214,13 @@ class FaultExploration:
         terminalreporter.section("fault exploration")
         lines = [f"{name}: {summary}" for name, summary in self._summaries.items()]
         terminalreporter.write_line("\n".join(lines) or "No test that requests control_plane has finished.")
+
+
+def _log(item: pytest.Item, reports: list[pytest.TestReport]) -> None:
+    for report in reports:
+        report.user_properties = list(item.user_properties)
+        item.ihook.pytest_runtest_logreport(report=report)
+    item.ihook.pytest_runtest_logfinish(nodeid=item.nodeid, location=item.location)
 
 
 def _report(item: pytest.Item, when: Any, action: Any) -> pytest.TestReport:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import socket
 import time
 from collections.abc import Sequence
 from concurrent.futures import Future
@@ -13,9 +14,11 @@ from pyetcd.testing.kubernetes.exploration.objects import StoredObjects
 from pyetcd.testing.kubernetes.exploration.points import Vocabulary, object_name
 from pyetcd.testing.kubernetes.exploration.traffic import Traffic
 from pyetcd.testing.kubernetes.proxy.request import Request
+from pyetcd.testing.kubernetes.proxy.write_gate import MAX_SECONDS
 
 RESTART_SECONDS = 120.0
 _REACTION_SECONDS = 1.5  # A retry that comes after the objects look right can still damage them.
+_WRITE_SECONDS = 5.0  # for the test's current writes to pass the webhook before a crash
 _BUSY_FACTOR = 3  # An operator that keeps writing gets this multiple of the timeout.
 
 
@@ -29,6 +32,7 @@ class Run:
         changes: The final objects.
         differences: How the final objects differ from the expected state.
         was_connected: Whether the operator still had a connection at the end.
+        has_steps_of_test: Whether the test's own requests were recorded before it called ``run_operator``.
     """
 
     def __init__(
@@ -39,6 +43,7 @@ class Run:
         self.objects: StoredObjects | None = None
         self.failure = self.output = ""
         self.is_skipped, self.was_connected = False, True
+        self.has_steps_of_test = False
         self.changes: list[Change] = []
         self.phases: list[list[Change]] = []
         self.differences: list[str] = []
@@ -64,20 +69,35 @@ class Run:
     def crash(self) -> None:
         """Disconnect the operators until they have stopped, so that even a graceful shutdown cannot write."""
         assert self.objects is not None
-        proxy, operators = self.objects.plane._proxies.operator, list(self.objects.plane._operators)
-        proxy.is_accepting = False
-        proxy.disconnect_all()
+        objects, proxies, operators = self.objects, self.objects.plane._proxies, list(self.objects.plane._operators)
+        ports, gate, reactor = proxies.explored, proxies.test_writes, proxies.operator.reactor
+        gate.close(reactor)
+        for port in ports:
+            port.is_accepting = False
+            port.disconnect_all()
         done = self._restart = Future()
+
+        def stop_and_start() -> None:
+            try:
+                if webhooks := list(filter(_is_listening, objects.webhook_addresses())):
+                    poll(lambda: not gate.in_flight, _WRITE_SECONDS, 0.01)
+                else:
+                    reactor.callFromThread(gate.open)
+                for operator in operators:
+                    operator.crash()
+            finally:
+                for port in ports:
+                    port.is_accepting = True
+            for operator in operators:
+                operator.start()
+            poll(lambda: all(map(_is_listening, webhooks)), MAX_SECONDS, 0.05)
 
         def restart() -> None:
             try:
                 try:
-                    for stop, _ in operators:
-                        stop()
+                    stop_and_start()
                 finally:
-                    proxy.is_accepting = True
-                for _, start in operators:
-                    start()
+                    reactor.callFromThread(gate.open)
             except BaseException as error:  # pytest.fail() does not raise an Exception.
                 done.set_exception(error)
             else:
@@ -99,7 +119,7 @@ class Run:
         finally:
             self.phases.append(self.changes)
             self.traffic.is_closed = is_last
-            self.was_connected = self.objects.plane._proxies.operator.has_connections()
+            self.was_connected = any(each.has_connections() for each in self.objects.plane._proxies.explored)
             self._wait_for_restart()
 
     def join_restart(self) -> None:
@@ -132,3 +152,11 @@ class Run:
             if is_quiet or now - started > patience * (_BUSY_FACTOR if self.differences else 1):
                 return
             time.sleep(0.05)
+
+
+def _is_listening(address: tuple[str, int]) -> bool:
+    try:
+        socket.create_connection(address, timeout=1).close()
+    except OSError:
+        return False
+    return True

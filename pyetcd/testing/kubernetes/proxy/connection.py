@@ -7,6 +7,7 @@ from http.client import responses
 from typing import Any, NamedTuple
 
 import h11
+from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IHalfCloseableProtocol
 from twisted.internet.protocol import Protocol
 from zope.interface import classImplements
@@ -29,9 +30,11 @@ class Exchange:
 
     Attributes:
         has_ended: Set by ``on_data`` to end a streamed response early.
+        delay: If set, the request is relayed when it fires.
     """
 
     has_ended = False
+    delay: Deferred[None] | None = None
 
     def on_request(self) -> Response | None:
         """Return a response to send instead of relaying the request."""
@@ -138,7 +141,11 @@ class Relay:
             self._respond(response)
         else:
             head = h11.Request(method=method, target=target, headers=_with_length(request.headers, request.body))
-            self.server.send(head, h11.Data(request.body), h11.EndOfMessage())
+            events = head, h11.Data(request.body), h11.EndOfMessage()
+            if self._exchange.delay is None:
+                self.server.send(*events)
+            else:
+                self._exchange.delay.addCallback(lambda _: None if self._is_closed else self.server.send(*events))
 
     def _read_server(self) -> bool:
         match event := self.server.http.next_event():

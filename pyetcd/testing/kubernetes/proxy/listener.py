@@ -1,13 +1,15 @@
 """A loopback port in front of the API server.
 
-The port presents the API server's certificate and adds no credentials, so the API server authenticates every request.
-It offers HTTP/1.1, to which HTTP/2 clients fall back during the TLS handshake.
+The port presents the API server's certificate, and the API server authenticates tokens. TLS cannot relay a client
+certificate, so the port verifies it with ``--client-ca-file``, and impersonates its user.
+The port offers HTTP/1.1, to which HTTP/2 clients fall back during the TLS handshake.
 """
 
 from __future__ import annotations
 
 import ssl
 from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 from twisted.internet.defer import CancelledError, Deferred
@@ -15,9 +17,9 @@ from twisted.internet.endpoints import TCP4ClientEndpoint, connectProtocol
 from twisted.internet.error import ConnectError, ConnectingCancelledError
 from twisted.internet.protocol import Factory, Protocol
 
-from pyetcd.launch.kube_apiserver import KubeAPIServer
+from pyetcd.launch.kube_apiserver import KubeAPIServer, parse_flags
 from pyetcd.launch.ports import free_port
-from pyetcd.testing.kubernetes.proxy.connection import Exchange, Relay
+from pyetcd.testing.kubernetes.proxy.connection import Exchange, Relay, Response
 from pyetcd.testing.kubernetes.proxy.request import Request
 from pyetcd.transport.net.tls_client import ClientHandshake
 from pyetcd.transport.net.tls_transport import TLSTransport
@@ -73,12 +75,16 @@ class APIProxy(Listener):
         self._identity = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         self._identity.load_cert_chain(self._server.certificate, self._server._key)
         self._identity.set_alpn_protocols(["http/1.1"])
+        if authority := parse_flags(self._server.flags).get("--client-ca-file", [""])[-1]:
+            self._identity.load_verify_locations(authority)
+            self._identity.verify_mode = ssl.CERT_OPTIONAL
+            self._identity.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
         self.reactor, self._port = reactor, reactor.listenTCP(self._number, self, 1024, "127.0.0.1")
 
     def buildProtocol(self, addr: Any) -> Protocol:
         return _Handshake(self, self._identity)
 
-    async def relay(self, client: TLSTransport) -> None:
+    async def relay(self, client: TLSTransport, certificate: Any) -> None:
         handshake = ClientHandshake(self._trust, "127.0.0.1")
         try:
             await connectProtocol(TCP4ClientEndpoint(self.reactor, "127.0.0.1", self._server.port), handshake)
@@ -90,11 +96,26 @@ class APIProxy(Listener):
         if not client.transport.connected:
             server.abortConnection()
             return
-        relay = Relay(self._intercept)
+        relay = Relay(partial(self._impersonate, certificate) if certificate else self._intercept)
         client.registerProducer(server, True)
         client.resumeProducing()
         server.attach_protocol(relay.server)
         client.attach_protocol(relay.client)
+
+    def _impersonate(self, certificate: Any, request: Request) -> Exchange:
+        subject = [(name, value.encode()) for part in certificate["subject"] for name, value in part]
+        if user := dict(subject).get("commonName"):
+            if not user.strip() or any(name.startswith(b"impersonate-") for name, _ in request.headers):
+                return _RefusedImpersonation()  # The request would get the administrator's permissions.
+            request.replace_header(b"authorization", f"Bearer {self._server.token}".encode())
+            request.replace_header(b"impersonate-user", user)
+            request.headers += [(b"impersonate-group", value) for name, value in subject if name == "organizationName"]
+        return self._intercept(request)
+
+
+class _RefusedImpersonation(Exchange):
+    def on_request(self) -> Response:
+        return Response(403, [], b"a client certificate cannot impersonate through the proxy. Use control_plane.url")
 
 
 class _Handshake(Protocol):
@@ -123,4 +144,4 @@ class _Handshake(Protocol):
         secure = self.transport.protocol = TLSTransport(self._tls, self._incoming, self._outgoing)
         secure.makeConnection(self.transport)  # type: ignore[no-untyped-call]
         secure.pauseProducing()  # until the API server is connected
-        Deferred.fromCoroutine(self._proxy.relay(secure))
+        Deferred.fromCoroutine(self._proxy.relay(secure, self._tls.getpeercert()))

@@ -1,4 +1,4 @@
-"""A user's tests, which test_default_cluster.py runs in order. Only the user's cluster has the ConfigMap "own"."""
+"""A user's tests, which test_default_cluster.py runs. Only the user's cluster has the ConfigMap "own"."""
 
 import asyncio
 import os
