@@ -30,7 +30,7 @@ from .reference import ReusedServer, record_sequence, reference_server
 from .sequences import GeneratedCase
 
 SHRINK_ATTEMPTS, SHRINK_SECONDS = 150, 20.0
-VARIATIONS = 40
+VARIATIONS = 24
 READS = ("KV.Range", "Lease.LeaseLeases", "Lease.LeaseTimeToLive", "Lease.LeaseKeepAlive")
 _RANDOM_MOVES = {*kubernetes_moves.WEIGHTS, *full_moves.WEIGHTS}
 MAX_DIFFERENCES = 20  # for each step, because one missing key shifts an entire list
@@ -141,19 +141,18 @@ class SequenceRunner:
 
         command = self._target.command if isinstance(self._target, ManagedTarget) else ""
         with closing(ReusedServer(command)) as reused:
-            short = select(shrink([[str(index)] for index in range(len(case.moves))], differs, SHRINK_ATTEMPTS))
-            best = attempt(short)
-            for seed in range(VARIATIONS if short.moves[-1][0] in _RANDOM_MOVES else 0):
-                if best and (found := attempt(candidate := _vary(short, seed))) and found < best:
-                    short, best = candidate, found
-            return short
+            best, original = None, case
+            for seed in range(VARIATIONS if case.moves[-1][0] in _RANDOM_MOVES else 0):
+                if (found := attempt(candidate := _vary(original, seed))) and (best is None or found < best):
+                    case, best = candidate, found
+            return select(shrink([[str(index)] for index in range(len(case.moves))], differs, SHRINK_ATTEMPTS))
 
 
 def _vary(case: GeneratedCase, seed: int) -> GeneratedCase:
-    """Drop moves, and redraw the last one, whose choice of revisions can depend on writes that are otherwise filler."""
-    random = Random(seed)
-    kept = [each for each in case.moves[:-1] if random.random() < 0.5]
-    return replace(case, moves=[*kept, (case.moves[-1][0], seed)])
+    """Keep a few moves, and redraw the last one, whose choice of revisions can depend on many unrelated writes."""
+    random, earlier = Random(seed), range(len(case.moves) - 1)
+    kept = sorted(random.sample(earlier, min(seed % 4, len(earlier))))
+    return replace(case, moves=[*(case.moves[index] for index in kept), (case.moves[-1][0], seed)])
 
 
 def _requests_until(result: CaseResult, failed: StepResult) -> int:
