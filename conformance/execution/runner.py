@@ -106,7 +106,7 @@ def _run_once(case: Case, target: Target, recording: bool, kubernetes: bool, rev
             result.revision_offset = session.mapping.revision
             tests_periodic = any("progress-notify-interval" in flag for flag in case.flags)
             runner = StepRunner(
-                session, recording, skips_periodic=not (tests_periodic or recording), joins_events=kubernetes
+                session, recording, skips_periodic=not (tests_periodic or recording), kubernetes=kubernetes
             )
             _run_steps(selection.steps, runner, result, kubernetes, review)
     finally:

@@ -50,20 +50,20 @@ class StepRunner:
         lenient: bool = False,
         *,
         skips_periodic: bool = False,
-        joins_events: bool = False,
+        kubernetes: bool = False,
     ) -> None:
         """Create a runner.
 
         If ``lenient`` is true, an undefined variable is replaced with a placeholder value instead of causing an error.
         Randomly generated scripts use this option.
 
-        ``skips_periodic`` ignores the periodic progress notifications that a step does not expect. ``joins_events``
-        lets the server send the revisions of one expected watch response in several responses.
+        ``skips_periodic`` ignores the periodic progress notifications that a step does not expect. ``kubernetes``
+        accepts what the API server cannot notice: other batches of events, and a repeated cancellation.
         """
         self.session = session
         self.recording = recording
         self.lenient = lenient
-        self._skips_periodic, self._joins_events = skips_periodic, joins_events
+        self._skips_periodic, self._kubernetes = skips_periodic, kubernetes
         self._watchers: dict[str, Watchers] = {}  # by the name of the stream
         self.mapping: IdMapping = replace(session.mapping, variables={})
         self._channels: dict[str, grpc.Channel] = {}
@@ -164,7 +164,7 @@ class StepRunner:
         self._callers[step.name] = step.client
         self._watchers.pop(step.name, None)
         if rpc.name == "Watch.Watch":
-            watchers = self._watchers[step.name] = Watchers()
+            watchers = self._watchers[step.name] = Watchers(skips_repeated_cancel=self._kubernetes)
             watchers.send(body or b"", step.source[0])
             self._calls[step.name][0].accepts = watchers.receive
 
@@ -182,7 +182,7 @@ class StepRunner:
         if (watchers := self._watchers.get(step.name)) and len(expected := watch_responses(step.outcome)) == 1:
             if not bodies and watchers.skipped and is_notification(expected[0]):
                 bodies = [watchers.skipped]  # The server may have answered a progress request for each watcher.
-            elif len(bodies) == 1 and len(expected[0].events) > 1 and self._joins_events:
+            elif len(bodies) == 1 and len(expected[0].events) > 1 and self._kubernetes:
                 bodies = join_events(call, bodies[0], len(expected[0].events), EXPECT_SECONDS)
         return to_outcome(bodies, call.status if call.ended else None)
 

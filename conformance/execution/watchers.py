@@ -35,7 +35,8 @@ class Watchers:
         differences: The events of the current step that arrived after a notification had covered their revision.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, skips_repeated_cancel: bool) -> None:
+        self._skips_repeated_cancel = skips_repeated_cancel
         self._requested: deque[Watcher] = deque()
         self._by_id: dict[int, Watcher] = {}
         self._latest: Watcher | None = None
@@ -72,6 +73,8 @@ class Watchers:
                 return False
         elif watcher:
             if response.canceled:
+                if watcher.cancel_reason is not None and self._skips_repeated_cancel:
+                    return False
                 watcher.cancel_reason = response.cancel_reason
             if any(event.kv.mod_revision <= watcher.progress_revision > 0 for event in response.events):
                 self.differences = [Difference("progress", "a notification after its events", "one before them")]

@@ -13,6 +13,7 @@ from . import boundary_values as values
 from . import connection_moves as connection
 from . import full_moves as full
 from . import kubernetes_moves as kubernetes
+from . import storage_layer_moves as storage
 from .kubernetes_moves import Move
 
 EFFECT = "Depending on the difference, the API server can get wrong objects, lists, events or errors."
@@ -73,6 +74,7 @@ def generated_cases(seed: int) -> list[GeneratedCase]:
         _case(seed, "kubernetes_keepalive", objects, connection.idle_connection),
         _case(seed, "kubernetes_streams", objects, connection.replace_watchers, connection.many_streams),
         _case(seed, "renewals", objects, connection.renew_leases),
+        _case(seed, "kubernetes_storage", values.NEIGHBORING_OBJECTS, *[kubernetes.write] * 20, *storage.MOVES * 4),
     ]
 
 

@@ -82,6 +82,8 @@ def _cause(step: StepResult) -> str:
         if code == "OK" and step.step.outcome and (expected := step.step.outcome.status) and expected.code != "OK":
             return f"Missing error {expected.code} {normalize_spaces(expected.text or '')[:100]!r}"
         text = re.sub(r"\d+", "N", step.actual.status.text or "") if step.actual.status else ""
+        if code == "Unavailable" and not text:
+            return f"{step.method} lost its connection"
         return f"Unexpected error {code} {text[:100]!r}" if text else f"{step.method} unexpected status {code}"
     if field.startswith("header."):  # All RPCs share the header.
         return field

@@ -3,6 +3,7 @@
 import pytest
 from pyetcd.conformance.case_format.compare import field_differences
 from pyetcd.conformance.cli import main
+from pyetcd.conformance.execution.watchers import Watchers
 
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.testing import Etcd
@@ -51,3 +52,11 @@ def test_shorter_list_of_events_names_the_missing_key():
         rpc.WatchResponse(events=[{"kv": {"key": key}} for key in keys]) for keys in ([b"a", b"b"], [b"b"])
     )
     assert field_differences(expected, actual)[0].describe().endswith("(missing key 'a')")
+
+
+@pytest.mark.parametrize("kubernetes", [False, True])
+def test_only_the_kubernetes_profile_drops_a_repeated_cancellation(kubernetes):
+    watchers = Watchers(skips_repeated_cancel=kubernetes)
+    watchers.send(rpc.WatchRequest(create_request={}).SerializeToString(), "")
+    responses = [rpc.WatchResponse(**{name: True}).SerializeToString() for name in ("created", "canceled", "canceled")]
+    assert list(map(watchers.receive, responses)) == [True, True, not kubernetes]
