@@ -14,12 +14,12 @@ from itertools import pairwise
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from pyetcd_entry.cluster_isolation import SETTING, hide_users_cluster
 
 if TYPE_CHECKING:
     from pyetcd.testing import ControlPlane, Etcd, EtcdCluster, EtcdProcess
 
 RELEASE = "3.7"
+SETTING = "control_plane_isolation"
 OPTIONS = {
     "endpoint": (
         "URL",
@@ -147,6 +147,8 @@ class ClusterIsolation:
 
     def _apply(self, config: pytest.Config) -> None:
         if _is_isolated(config):
+            from pyetcd_entry.cluster_isolation import hide_users_cluster
+
             hide_users_cluster()
             self._is_applied = True
 
