@@ -58,7 +58,7 @@ class StepRunner:
         Randomly generated scripts use this option.
 
         ``skips_periodic`` ignores the periodic progress notifications that a step does not expect. ``kubernetes``
-        accepts what the API server cannot notice: other batches of events, and a repeated cancellation.
+        accepts what the API server cannot notice: other batches of events, and empty responses after a cancellation.
         """
         self.session = session
         self.recording = recording
@@ -164,7 +164,7 @@ class StepRunner:
         self._callers[step.name] = step.client
         self._watchers.pop(step.name, None)
         if rpc.name == "Watch.Watch":
-            watchers = self._watchers[step.name] = Watchers(skips_repeated_cancel=self._kubernetes)
+            watchers = self._watchers[step.name] = Watchers(skips_after_cancel=self._kubernetes)
             watchers.send(body or b"", step.source[0])
             self._calls[step.name][0].accepts = watchers.receive
 

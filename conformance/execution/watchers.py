@@ -35,8 +35,8 @@ class Watchers:
         differences: The events of the current step that arrived after a notification had covered their revision.
     """
 
-    def __init__(self, skips_repeated_cancel: bool) -> None:
-        self._skips_repeated_cancel = skips_repeated_cancel
+    def __init__(self, skips_after_cancel: bool) -> None:
+        self._skips_after_cancel = skips_after_cancel
         self._requested: deque[Watcher] = deque()
         self._by_id: dict[int, Watcher] = {}
         self._latest: Watcher | None = None
@@ -61,6 +61,9 @@ class Watchers:
         if response.created and self._requested:
             self._by_id[response.watch_id] = self._requested.popleft()
         watcher = self._by_id.get(response.watch_id)
+        is_canceled = watcher and watcher.cancel_reason is not None and response.watch_id != BROADCAST
+        if self._skips_after_cancel and is_canceled and not response.events:
+            return False
         if is_notification(response):
             recipients = [watcher] if watcher else []
             if response.watch_id == BROADCAST and not self._has_progress_request:
@@ -73,8 +76,6 @@ class Watchers:
                 return False
         elif watcher:
             if response.canceled:
-                if watcher.cancel_reason is not None and self._skips_repeated_cancel:
-                    return False
                 watcher.cancel_reason = response.cancel_reason
             if any(event.kv.mod_revision <= watcher.progress_revision > 0 for event in response.events):
                 self.differences = [Difference("progress", "a notification after its events", "one before them")]

@@ -55,8 +55,8 @@ def test_shorter_list_of_events_names_the_missing_key():
 
 
 @pytest.mark.parametrize("kubernetes", [False, True])
-def test_only_the_kubernetes_profile_drops_a_repeated_cancellation(kubernetes):
-    watchers = Watchers(skips_repeated_cancel=kubernetes)
+def test_only_the_kubernetes_profile_drops_an_empty_response_after_a_cancellation(kubernetes):
+    watchers = Watchers(skips_after_cancel=kubernetes)
     watchers.send(rpc.WatchRequest(create_request={}).SerializeToString(), "")
     responses = [rpc.WatchResponse(**{name: True}).SerializeToString() for name in ("created", "canceled", "canceled")]
     assert list(map(watchers.receive, responses)) == [True, True, not kubernetes]
