@@ -32,7 +32,10 @@ QUOTA = 3 << 30
 CRASHING_MAIN = """
 import os, sys
 from pyetcd_entry import main
-from pyetcd.migrate.state.state_file import StateFile
+try:
+    from pyetcd.migrate.state.state_file import StateFile
+except ImportError:  # This is the path in ec1356d and earlier.
+    from pyetcd.migrate.state_file import StateFile
 from pyetcd.remote_cluster.client import TXN, ClusterClient
 
 def crash_at(point):

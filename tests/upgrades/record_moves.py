@@ -1,6 +1,6 @@
 """Record the state of a move in every phase, together with the data directories of both clusters.
 
-Usage: python -m tests.upgrades.record_moves COMMIT
+Usage: python -m tests.upgrades.record_moves COMMIT [PHASE ...]
 """
 
 import sys
@@ -30,10 +30,12 @@ MOVES = {
     "rollback-before-commit": ("reversing", "verify cutover before rollback"),
     "rollback-after-commit": ("following", "verify cutover after rollback"),
     "rolled-back": ("following", "verify cutover rollback"),
+    "held": ("reversing", "verify after cutover"),
     "done": ("done", "verify cutover stop"),
 }
 """The saved state of each phase, and the commands and crash points that lead to it."""
 REQUESTS = {"verify": {}, "cutover": {"max_pause": 60}, "rollback": {"max_pause": 60}, "stop": {"complete": True}}
+ROUTING = {"hold_command": "true", "route_command": 'touch "$ROUTED"', "directory": "/"}
 
 
 def move_of(phase, source, target):
@@ -57,16 +59,17 @@ def reach(phase, move):
     for step in MOVES[phase][1].split():
         if step in REQUESTS:
             with suppress(RequestInterrupted):
-                send_command(move.state, step, **REQUESTS[step])
+                routing = ROUTING if (phase, step) == ("held", "cutover") else {}
+                send_command(move.state, step, **REQUESTS[step], **routing)
         else:
             (folder / step).touch()
     if phase == "done":
         move.process.wait(60)
 
 
-def record(command, path):
+def record(command, path, phases):
     with tempfile.TemporaryDirectory() as name, tarfile.open(path, "w:xz") as archive:
-        for phase, (state, _) in MOVES.items():
+        for phase in phases:
             folder = Path(name, phase)
             source, target = export_servers(folder)
             move = move_of(phase, source, target)
@@ -77,11 +80,11 @@ def record(command, path):
                 finally:
                     move.kill()
                     target.kill()
-            assert StateFile(move.state).state.value == state
+            assert StateFile(move.state).state.value == MOVES[phase][0]
             for file in (*folder.glob("*/data/**/*"), *move.state.rglob("*"), folder / "seed.db"):
                 if file.is_file():
                     _add(archive, file.relative_to(name), file, {})
 
 
 if __name__ == "__main__":
-    record(installed(sys.argv[1]), MIGRATIONS / f"{sys.argv[1]}-move.tar.xz")
+    record(installed(sys.argv[1]), MIGRATIONS / f"{sys.argv[1]}-move.tar.xz", sys.argv[2:] or MOVES)

@@ -101,9 +101,14 @@ def test_rolling_replacement_continues_from_each_state_file_of_an_earlier_versio
 
 
 @pytest.mark.parametrize(
-    ("name", "phase"), [*product(["move-format-1"], ["reversing", "rolled-back"]), *product(["ec1356d-move"], MOVES)]
+    ("name", "phase"),
+    [
+        *product(["move-format-1"], ["reversing", "rolled-back"]),
+        *(("move-routing" if each == "held" else "ec1356d-move", each) for each in MOVES),
+    ],
 )
-def test_recorded_move_resumes_and_completes(name, phase, tmp_path):
+def test_recorded_move_resumes_and_completes(name, phase, tmp_path, monkeypatch):
+    monkeypatch.setenv("ROUTED", str(tmp_path / "routed"))
     source, target = export_servers(tmp_path)
     extract(MIGRATIONS / f"{name}.tar.xz", phase, tmp_path)
     move = move_of(phase, source, target)
@@ -115,6 +120,8 @@ def test_recorded_move_resumes_and_completes(name, phase, tmp_path):
     with source, closing(target) if phase == "seeded-waiting" else target, move:
         if phase == "seeded-waiting":
             move.restore_target()
+        if phase == "held":
+            assert until((tmp_path / "routed").exists)
         if MOVES[phase][0] == "reversing":
             Client(target.endpoint).put(b"unfenced", b"1")
             move.send("rollback")
