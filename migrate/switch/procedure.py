@@ -22,6 +22,7 @@ from .routing import Router
 from .sides import Side
 from .streams import Stream
 
+SHORT_ROUND_SECONDS, SHRINKAGE = 0.25, 0.9
 KINE_AFTERWARD = "a migration from kine has no rollback, and writes to kine never reach {target}. Stop kine"
 
 
@@ -83,8 +84,18 @@ class Switch:
 
     def prepare(self) -> None:
         self.old.survey_leases(self.pause)  # This can be slow, so the stream catches up afterward.
+        began = time.monotonic()
         self.stream.prepare(self.pause)
         self.old.prepare(self.pause)
+        self.reduce_lag(time.monotonic() - began)
+
+    def reduce_lag(self, seconds: float) -> None:
+        """Wait for the writes of the last ``seconds``, and repeat that as long as each round is clearly shorter."""
+        while seconds > SHORT_ROUND_SECONDS:
+            began, revision = time.monotonic(), self.old.revision()
+            while (spent := time.monotonic() - began) < seconds * SHRINKAGE and self.stream.position() < revision:
+                self.pause.sleep(0.01)
+            seconds = spent if spent < seconds * SHRINKAGE else 0.0
 
     def protect_leases(self) -> None:
         self.old.protect_leases(self.pause)
