@@ -118,7 +118,7 @@ class ReplicationSession:
         self._progress_attempts += 1
         if self._progress_attempts > 1 and not self._has_progress_response:
             self._poll_revision()
-        # etcd's gRPC proxy logs an error for each progress request, so unanswered requests become rarer.
+        # A server may log an error for each request that it does not support, so unanswered requests become rarer.
         return self._has_progress_response or self._progress_attempts.bit_count() == 1
 
     def _poll_revision(self) -> None:

@@ -17,6 +17,8 @@ from .client import WATCH, ClusterClient, error_message
 from .watch_fragments import FragmentingReader
 
 PROGRESS_REQUEST = rpc.WatchRequest(progress_request=rpc.WatchProgressRequest()).SerializeToString()
+CHOSEN_WATCH_ID = 1
+"""A member uses this ID, but etcd's gRPC proxy assigns its own. The proxy of etcd 3.4 crashes on a progress request."""
 BATCH_SECONDS = 0.1  # A pause for readers that value CPU time above latency.
 
 
@@ -28,6 +30,7 @@ class WatchReader:
         pause: The seconds for which responses accumulate before they are read.
         timeout: The seconds without a response after which the watch fails with DEADLINE_EXCEEDED.
         wants_progress: Is called several times a second, and returns whether to send a progress request.
+            No request is sent to a proxy.
     """
 
     def __init__(
@@ -61,10 +64,12 @@ class WatchReader:
         source, endpoint = self._source, self._source.endpoint
         create = rpc.WatchCreateRequest(key=b"\0", range_end=source.end_of_keys, start_revision=self._start)
         create.progress_notify, create.fragment = self._wants_progress is not None, source.needs_fragments
+        if self._wants_progress is not None and not source.is_kine:  # kine rejects a chosen ID.
+            create.watch_id = CHOSEN_WATCH_ID
         request = rpc.WatchRequest(create_request=create)
         try:
             self._call = source.batched_stream(WATCH, request, FragmentingReader(), self._pause)
-            yield from self._read(self._call)
+            yield from self._read(self._call, create.watch_id)
         except grpc.RpcError as error:
             if not self._is_canceled:
                 # Only the server can split a response that exceeds its own limit of 2 GiB, or that of a proxy.
@@ -76,15 +81,18 @@ class WatchReader:
         finally:
             self.cancel()
 
-    def _read(self, call: BatchedStream) -> Iterator[list[bytes]]:
+    def _read(self, call: BatchedStream, watch_id: int) -> Iterator[list[bytes]]:
+        is_direct: bool | None = None
         deadline = time.monotonic() + self._timeout
         for batch in call:
             if self._is_canceled:
                 return
             if batch:
+                if is_direct is None:
+                    is_direct = not watch_id or rpc.WatchResponse.FromString(batch[0]).watch_id == watch_id
                 yield batch
                 deadline = time.monotonic() + self._timeout
             elif time.monotonic() > deadline:
                 raise CallEnded(grpc.StatusCode.DEADLINE_EXCEEDED, f"a watch got no response for {self._timeout:.0f} s")
-            if self._wants_progress is not None and self._wants_progress():
+            if self._wants_progress is not None and self._wants_progress() and is_direct:
                 call.send(PROGRESS_REQUEST)

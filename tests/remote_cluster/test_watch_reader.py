@@ -1,7 +1,7 @@
 """The reader creates fragments itself, and no stream is half-closed."""
 
 from contextlib import closing
-from unittest.mock import Mock, patch
+from unittest.mock import MagicMock, Mock, patch
 
 import grpc
 import pytest
@@ -58,6 +58,16 @@ def test_server_is_asked_for_fragments_only_after_a_response_has_exceeded_its_li
             list(WatchReader(source))
     requested = [each.args[1].create_request.fragment for each in source.batched_stream.call_args_list]
     assert requested == [False, False, True, False]
+
+
+@pytest.mark.parametrize(("is_kine", "assigned", "requests"), [(False, 1, 2), (False, 0, 0), (True, 7, 2)])
+def test_progress_is_not_requested_from_a_proxy_that_assigns_its_own_watch_id(is_kine, assigned, requests):
+    source, call = Mock(end_of_keys=b"\0", needs_fragments=False, is_kine=is_kine), MagicMock()
+    source.batched_stream.return_value = call
+    call.__iter__.return_value = [[], [rpc.WatchResponse(created=True, watch_id=assigned).SerializeToString()], []]
+    list(WatchReader(source, wants_progress=lambda: True))
+    assert source.batched_stream.call_args.args[1].create_request.watch_id == (0 if is_kine else 1)
+    assert call.send.call_count == requests
 
 
 @pytest.mark.all
