@@ -10,6 +10,7 @@ import grpc
 from pyetcd.remote_cluster.client import ClusterClient, error_message
 from pyetcd.remote_cluster.cluster_identity import ClusterIdentity
 from pyetcd.remote_cluster.endpoint_check import NoIdentityCheck
+from pyetcd.remote_cluster.endpoint_selection import choose_endpoint, probe_endpoints
 from pyetcd.remote_cluster.errors import WrongCluster
 from pyetcd.remote_cluster.recent_errors import EXPECTED_ERRORS, ErrorTracker, Log, describe_error
 
@@ -94,6 +95,7 @@ class Export:
         existing keys in the target and ``--overwrite`` is not set.
         """
         try:
+            self._recognize_kine()
             self._verify_clusters()
             if isinstance(self.target.identity, NoIdentityCheck):
                 self._adopt_target(overwrite=self.overwrite)
@@ -212,6 +214,12 @@ class Export:
         return {**result, "not_carried": list(NOT_EXPORTED)}
 
     # -- cluster identity --------------------------------------------------------------------------------------------
+
+    def _recognize_kine(self) -> None:
+        """A resumed export may not have contacted its source yet. The recorded cluster ID of kine is 0."""
+        if (saved := self.state_file.get("source")) and not int(saved["id"], 16):
+            self.source.is_kine = True
+            choose_endpoint(self.source, probe_endpoints(self.source))  # Another server may have that URL now.
 
     def _verify_clusters(self) -> None:
         """Check that the endpoints still belong to the source and target clusters that the state file records.
