@@ -94,8 +94,9 @@ class Destination:
         self.on_progress: Callable[[], object] = lambda: None
         self.may_compact = True  # False once the destination has denied a compaction
         self.ownership = Ownership(cluster, rules.prefix, state_file.state_dir, saves_all=rules.undoes_at_once)
-        sent = self.ownership.sent
-        self.leases = LeaseReplicator(cluster, origin, lambda: self.position, sent, errors, prefix=rules.prefix)
+        self.leases = LeaseReplicator(
+            cluster, origin, lambda: self.position, self.ownership, errors, prefix=rules.prefix
+        )
         self._errors = errors
         self._writer = TargetWriter(cluster, self.leases, self.ownership)
         self._lockstep_writer = LockstepWriter(self._writer)

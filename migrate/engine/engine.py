@@ -246,6 +246,7 @@ class Engine:
 
     def _save(self) -> None:
         ownership = self.destination.ownership
+        ownership.log_foreign_keys()
         values: dict[str, Any] = {self.destination.rules.position_key: self.position, **self.destination.record()}
         values |= self._cluster.identity.as_dict() | self._origin.identity()
         if not values.items() <= self._state_file.as_dict().items():

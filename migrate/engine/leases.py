@@ -27,8 +27,8 @@ from pyetcd.remote_cluster.supervised_thread import RETRY_INTERVAL_SECONDS, Supe
 
 from ..background_task_names import LEASE_RENEWALS, REVERSE_LEASES
 from .loop_probes import PROBE_TTL, is_probe, overlaps
-from .origin import Origin
-from .ownership import SentWrites
+from .origin import Origin, read_key
+from .ownership import Ownership
 
 ROUND_SECONDS = 0.5
 RENEW_SECONDS = 0.2
@@ -54,7 +54,7 @@ class LeaseReplicator:
         destination: ClusterClient,
         origin: Origin,
         position: Callable[[], int],
-        sent: SentWrites,
+        ownership: Ownership,
         errors: ErrorTracker,
         *,
         prefix: bytes,
@@ -68,7 +68,8 @@ class LeaseReplicator:
         self._probes: set[int] = set()
         self._present: set[int] = set()  # the leases that the destination is known to have
         self._ended_at: dict[int, int] = {}  # a revision of the origin that includes the end of each lease
-        self._sent = sent
+        self._ownership = ownership
+        self._sent = ownership.sent
         self._ttls: dict[int, int] = {}  # the TTLs that the destination has reported
         self._rank: dict[int, int] = {}  # the order of the inherited leases, until their TTLs are known
         self._granted: dict[int, int] = {}  # the TTLs with which this object has granted leases
@@ -138,6 +139,10 @@ class LeaseReplicator:
         # A client can revoke a lease and grant its ID again between two rounds.
         ttls = self.origin.granted_ttls(used & alive)
         reused = {lease: ttl for lease, ttl in ttls.items() if self._granted.get(lease, ttl) != ttl}
+        for each in describe_leases(self.destination, list(reused), keys=True):
+            if any(self._ownership.is_foreign(key, read_key(self.destination.range, key)) for key in each.keys):
+                del reused[each.ID]  # The revocation would delete another client's value, so the old TTL stays for now.
+                self._used.add(each.ID)
         with self._lock:
             if not is_canceled():
                 self.owned |= alive

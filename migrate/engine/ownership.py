@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import os
 import struct
+from collections import Counter
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from itertools import islice
@@ -21,6 +22,7 @@ from pyetcd.remote_cluster.errors import ClusterUnavailable, SourceCompacted
 from pyetcd.remote_cluster.transactions import Transaction, TransactionAssembler, raise_if_ended
 from pyetcd.remote_cluster.watch_reader import WatchReader
 
+from .foreign_key_log import ForeignKeyLog
 from .operations import unchanged_since
 from .origin import read_keys
 from .save_overwritten_values import ReplacedKeys
@@ -29,7 +31,7 @@ SENT_FILE = "sent-writes"
 DIGEST = struct.Struct(">II")
 HISTORY_SECONDS = 60.0
 MAX_FOREIGN_KEYS = 10_000
-"""The state file lists about this many keys. If there are more, a restart compares all keys to find them again."""
+"""The state file lists about this many keys. If there are more, a ``ForeignKeyLog`` has all of them."""
 READ_KEYS = 100
 
 
@@ -45,14 +47,25 @@ class SentWrites:
         with suppress(OSError):
             saved = self._path.read_bytes()
             self._digests = {saved[at : at + DIGEST.size] for at in range(0, len(saved), DIGEST.size)}
+        self._unconfirmed = Counter(self._digests)
 
     def __contains__(self, kv: kvpb.KeyValue) -> bool:
-        return DIGEST.pack(crc32(kv.key), crc32(kv.value)) in self._digests
+        return _digest(kv.key, kv.value) in self._digests
+
+    def explains(self, kv: kvpb.KeyValue) -> bool:
+        """Return whether a change may be a write whose response was lost. A client can repeat a confirmed put."""
+        return self._unconfirmed[_digest(kv.key, kv.value)] > 0 if kv.create_revision else kv in self
+
+    def confirm(self, writes: Iterable[tuple[bytes, bytes]]) -> None:
+        for key, value in writes:
+            if self._unconfirmed[digest := _digest(key, value)]:
+                self._unconfirmed[digest] -= 1
 
     def add(self, writes: Iterable[tuple[bytes, bytes]]) -> None:
         """Record (key, value) pairs before they are sent. A deletion has an empty value."""
-        digests = [DIGEST.pack(crc32(key), crc32(value)) for key, value in writes]
+        digests = [_digest(key, value) for key, value in writes]
         self._digests.update(digests)
+        self._unconfirmed.update(digests)
         with suppress(OSError), open(os.open(self._path, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o600), "wb") as file:
             file.write(b"".join(digests))
 
@@ -65,8 +78,13 @@ class SentWrites:
     def clear(self) -> None:
         if self._digests:
             self._digests.clear()
+            self._unconfirmed.clear()
             with suppress(OSError):
                 self._path.unlink()
+
+
+def _digest(key: bytes, value: bytes) -> bytes:
+    return DIGEST.pack(crc32(key), crc32(value))
 
 
 class Ownership:
@@ -97,10 +115,17 @@ class Ownership:
         self._own_revisions: set[int] = set()  # only those after ``checked``
         self._own_keys: dict[bytes, int] = {}  # the last of those revisions for each key
         self._loaded: list[str] = []
+        self._log = ForeignKeyLog(directory)
 
     def load_foreign_keys(self, listed: list[str]) -> None:
         self.foreign_keys, self._loaded = set(map(bytes.fromhex, listed)), listed
         self.is_partial = len(listed) > MAX_FOREIGN_KEYS
+        if self.is_partial and (logged := self._log.load(self.checked)) >= self.foreign_keys:
+            self.foreign_keys, self.is_partial = logged, False
+
+    def log_foreign_keys(self) -> None:
+        if len(self.foreign_keys) > MAX_FOREIGN_KEYS and not self.is_partial:
+            self._log.save(self.checked, self.foreign_keys)
 
     def list_foreign_keys(self) -> list[str]:
         listed = (key.hex() for key in islice(self.foreign_keys, MAX_FOREIGN_KEYS + 1))
@@ -153,7 +178,7 @@ class Ownership:
         """Explain all changes up to ``revision``."""
         try:
             for transaction in read_history(self._cluster, self.checked, self.revision):
-                if transaction.revision > self.checked:
+                if self._is_unexamined(transaction.revision):
                     self._explain([event.kv for event in transaction.events if event.kv.key.startswith(self._prefix)])
                     self.advance(transaction.revision)
         except SourceCompacted:
@@ -168,11 +193,14 @@ class Ownership:
     def suspect(self, kvs: Iterable[kvpb.KeyValue]) -> None:
         self.suspects.update({kv.key: kv.version <= 1 or self.suspects.get(kv.key, False) for kv in kvs})
 
+    def _is_unexamined(self, revision: int) -> bool:
+        return revision > self.checked and revision not in self._own_revisions
+
     def _is_unexplained(self, kv: kvpb.KeyValue) -> bool:
-        return kv.mod_revision > self.checked and kv.mod_revision not in self._own_revisions and kv not in self.sent
+        return self._is_unexamined(kv.mod_revision) and not self.sent.explains(kv)
 
     def _explain(self, kvs: list[kvpb.KeyValue]) -> None:
-        foreign = [kv for kv in kvs if kv not in self.sent]
+        foreign = [kv for kv in kvs if not self.sent.explains(kv)]
         lost = {kv.key for kv in foreign if self._own_keys.get(kv.key, 0) > kv.mod_revision}
         self.replaced.save(kv for kv in foreign if kv.create_revision and (self._saves_all or kv.key in lost))
         self.foreign_writes += bool(foreign)

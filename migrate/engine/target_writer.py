@@ -127,11 +127,8 @@ class TargetWriter:
 
     def announce(self, operations: list[rpc.RequestOp]) -> None:
         """Prepare for sending ``operations``."""
-        puts = [each.request_put for each in operations]
-        self.leases.ensure_granted({each.lease for each in puts} - {0})
-        self.ownership.sent.add(
-            (put.key or each.request_delete_range.key, put.value) for put, each in zip(puts, operations, strict=True)
-        )
+        self.leases.ensure_granted({each.request_put.lease for each in operations} - {0})
+        self.ownership.sent.add(map(_as_write, operations))
 
     def send(self, path: str, request: Any, decode: Callable[[bytes], T]) -> T:
         began = time.monotonic()
@@ -149,6 +146,7 @@ class TargetWriter:
         return revision
 
     def record_response(self, operations: list[rpc.RequestOp], response: rpc.TxnResponse) -> int:
+        self.ownership.sent.confirm(map(_as_write, operations))
         # If nothing has changed, the header has the revision of an earlier write, which may be foreign.
         return self.record(operations, response.header.revision) if _has_changes(response) else 0
 
@@ -163,6 +161,11 @@ def raise_first_error(responses: Sequence[object]) -> None:
 def is_rejection(error: grpc.RpcError) -> bool:
     """Return whether a request was certainly not applied, but may succeed on its own."""
     return isinstance(error, CallRefused) or is_overloaded(error) or isinstance(_translate(error), TooLarge)
+
+
+def _as_write(operation: rpc.RequestOp) -> tuple[bytes, bytes]:
+    put = operation.request_put
+    return put.key or operation.request_delete_range.key, put.value
 
 
 def _translate(error: grpc.RpcError) -> Exception:

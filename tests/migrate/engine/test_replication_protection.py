@@ -15,6 +15,7 @@ from pyetcd.migrate.source import lag
 from pyetcd.grpc_client.response_parser import CallEnded
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.client import TXN, ClusterClient
+from pyetcd.remote_cluster.compaction import compact
 from tests.migrate.delay_proxy import delayed
 from tests.migrate.engine.test_engine import LIMIT, QUICK, campaign, contents, pair  # noqa: F401
 from tests.migrate.migration_process import upstream_server
@@ -154,3 +155,50 @@ def test_lockstep_survives_jitter_and_the_loss_of_the_destinations_leader(pair, 
         stack.callback(pair.engine.stop)
         assert until(lambda: pair.engine.position == pair.here.revision())
         pair.assert_identical()
+
+
+@pytest.mark.parametrize("value", [b"on", b""], ids=["an earlier value", "an empty value after a deletion"])
+@pytest.mark.parametrize("exact", [False, True])
+def test_foreign_put_that_resembles_a_recently_replicated_write_is_kept(pair, exact, value):
+    pair.here.put(b"first", b"")
+    pair.begin(exact=exact, has_own_clients=True)
+    pair.here.put(b"flag", b"on")
+    pair.catch_up()
+    pair.here.delete(b"flag")
+    pair.catch_up()
+    pair.there.put(b"flag", value)
+    pair.catch_up()
+    assert contents(pair.there).get(b"flag") == (value, 0)
+    assert pair.destination.ownership.foreign_keys == {b"flag"}
+
+
+def test_foreign_key_stays_when_the_origin_grants_its_lease_again_with_another_ttl(pair):
+    pair.here.put(b"k", b"1", pair.here.grant(3600, 7))
+    pair.begin(exact=False, has_own_clients=True)
+    pair.there.put(b"foreign", b"2", 7)
+    pair.here.revoke(7)
+    pair.here.put(b"k", b"3", pair.here.grant(7200, 7))
+    pair.catch_up()
+    pair.destination.leases.sync()
+    pair.catch_up()
+    assert b"foreign" in contents(pair.there)
+
+
+@pytest.mark.parametrize("threshold", [1, 1000])
+def test_restart_replicates_a_compacted_deletion_whatever_the_number_of_foreign_keys_is(pair, monkeypatch, threshold):
+    monkeypatch.setattr("pyetcd.migrate.engine.ownership.MAX_FOREIGN_KEYS", threshold)
+    pair.here.txn({b"deleted": b"1", b"changed": b"1"}, [])
+    pair.begin(exact=False, has_own_clients=True)
+    pair.there.txn(dict.fromkeys((b"a", b"b", b"c"), b"2"), [])
+    pair.catch_up()
+    pair.engine.save()
+    pair.there.put(b"d", b"2")
+    pair.catch_up()
+    pair.destination.recover_from_compaction()  # The origin's backlog survives the restart of this test.
+    pair.engine.save()
+    pair.here.delete(b"deleted")
+    pair.here.put(b"changed", b"3")
+    compact(pair.source, pair.here.revision())
+    pair.restart()
+    assert list(contents(pair.there)) == [b"a", b"b", b"c", b"changed", b"d"]
+    assert not pair.destination.ownership.replaced.count
