@@ -366,7 +366,7 @@ class CommandFence:
         with suppress(ClusterUnavailable):
             self.source.identity.check_still_same()
         environment = {**os.environ, "PYETCD_SOURCE": ",".join(self.source.endpoints)}
-        run_command(command, environment, seconds, is_canceled, grace)
+        run_command(command, environment, seconds, is_canceled, grace, pid_file=self.state_file.state_dir / "fence.pid")
 
 
 class NoFence:

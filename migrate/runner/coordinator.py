@@ -104,10 +104,18 @@ class CutoverCoordinator:
             self.router.correct_route(options)
             return {**self._state_file.get(switch), "old_cluster": self._fence.describe_access()}
         steps = {"steps": with_routing(self.target.steps(options), options)} if switch == "cutover" else {}
-        conditions = self._wait_for_conditions(switch, options)
         if request.get("dry_run"):
-            return {**steps, **self._dry_run(switch, options, conditions)}
-        require_all(conditions)  # The periodic tasks hold the lock while they wait for an unavailable cluster.
+            return {**steps, **self._dry_run(switch, options, self._wait_for_conditions(switch, options))}
+        try:
+            return self._switch(switch, options)
+        except MigrateError as error:
+            if request.get("route_command") and (outcome := self.router.release_after_refusal(options)):
+                raise MigrateError(f"{error}. {outcome}") from error
+            raise
+
+    def _switch(self, switch: Direction, options: CutoverOptions) -> dict[str, Any]:
+        # The periodic tasks hold the lock while they wait for an unavailable cluster.
+        require_all(self._wait_for_conditions(switch, options))
         with self._lock.operation():
             require_all(self.conditions(switch, options))
             old, new, stream = self.target.switch_parts(options)

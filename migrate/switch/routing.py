@@ -70,7 +70,8 @@ class Router:
             try:
                 self._run(routing, options.hold_command, pause.remaining, pause.is_canceled)
             except MigrateError as error:
-                raise MigrateError(f"--hold-command did not succeed within --max-pause: {error}") from None
+                limit = " to finish within --max-pause" if pause.remaining < 0 else ""
+                raise MigrateError(f"--hold-command failed{limit}: {error}") from None
 
     def commit_record(self) -> dict[str, Any]:
         return {"routing": self.state_file.get("pending_route")}
@@ -78,13 +79,27 @@ class Router:
     def correct_route(self, options: CutoverOptions) -> None:
         """Replace a route command that keeps failing, and run the new one. Raises MigrateError."""
         with self.mutex:
-            routing: Routing = self.state_file.get("routing").copy()
+            saved = self.state_file.get("routing")
+            failed = self.state_file.get("pending_route") or saved
+            routing: Routing = failed.copy()
             routing["hold_command"] = options.hold_command or routing["hold_command"]
             routing["route_command"] = options.route_command
             routing["directory"] = options.directory or routing["directory"]
-            self.state_file.save(routing=routing, pending_route=routing)
+            self.state_file.save(routing=routing if failed == saved else saved, pending_route=routing)
             if problem := self.try_route():
                 raise MigrateError(problem)
+
+    def release_after_refusal(self, options: CutoverOptions) -> str:
+        """Use the corrected route command of a refused switch for clients that are still held. Return the outcome."""
+        with self.mutex:
+            failed = self.state_file.get("pending_route")
+            if failed is None or options.route_command in ("", failed["route_command"]):
+                return ""
+            try:
+                self.correct_route(options)
+            except MigrateError as error:
+                return f"In addition, {error}"
+            return f"The new --route-command has routed the clients to the current primary ({self._primary(failed)})"
 
     def try_route(self) -> str:
         """Route the clients if that is due, and return the reason for a failure, or ""."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import Any
 
 from ...engine.handover import review_switch, settle
@@ -10,7 +11,7 @@ from ...errors import MigrateError
 from ...fencing.fence_removal import ActiveFence
 from ...fencing.fences import RESPONSE_TIMEOUT_SECONDS, make_fence
 from ...preflight.context import Context
-from ...preflight.facts import ClusterFacts
+from ...preflight.facts import UNKNOWN, ClusterFacts
 from ...preflight.plan import KINE_STEPS, cutover_steps
 from ...preflight.table import find_blockers
 from ...state.operation_mutex import OperationLock
@@ -108,7 +109,8 @@ class MirrorTarget:
         if switch == "rollback" and state is State.REVERSING and reverse is not None and not reverse.stall_reason:
             settle(reverse, self._lock.raise_if_shutting_down)
             review = review_switch(reverse.destination, may_compact=True)
-            return Inspection(review.blockers(options.accept_renumbering), review.notices(options.accept_renumbering))
+            warnings = [*review.notices(options.accept_renumbering), *_check_tokens(replication)]
+            return Inspection(review.blockers(options.accept_renumbering), warnings)
         return Inspection([], [])
 
     def switch_parts(self, options: CutoverOptions) -> tuple[Side, Side, Stream]:
@@ -176,3 +178,15 @@ class MirrorTarget:
         require_all(self._forced_conditions(options))
         assert self.replication is not None  # otherwise a precondition would have failed
         return force_cutover(self.replication, options.bump_revision)
+
+
+def _check_tokens(replication: Replication) -> list[str]:
+    """Logins and writes that change nothing can put the member's log ahead of the old cluster's."""
+    member, old = replication.member, ClusterFacts(replication.source)
+    with suppress(*UNKNOWN):
+        if member.auth().enabled and member.status().raftIndex > old.status.raftIndex:
+            return [
+                "Clients that have logged in with a password can hang on the old cluster, because etcd does not "
+                "respond to the new member's auth tokens. Restart those clients, unless one side uses JWT tokens"
+            ]
+    return []

@@ -127,7 +127,10 @@ class MirrorControl:
         space, flag = self._parts.space, self._parts.config.quota_backend_bytes
         alarms = [rpc.AlarmMember.FromString(row).alarm for row in self._run_on_loop(self._member.alarms.get)]
         return rpc.StatusResponse(
-            dbSize=space.size(), dbSizeQuota=flag or DEFAULT_BYTES, errors=[rpc.AlarmType.Name(each) for each in alarms]
+            dbSize=space.size(),
+            dbSizeQuota=flag or DEFAULT_BYTES,
+            errors=[rpc.AlarmType.Name(each) for each in alarms],
+            raftIndex=self._member.commit_index,
         )
 
     def _propose(self, field: str, message: Any) -> ApplyResult:

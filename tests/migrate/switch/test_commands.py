@@ -48,6 +48,15 @@ def test_failed_hold_is_forgotten_and_a_failed_route_can_be_replaced(move):
 
 
 @pytest.mark.all
+def test_corrected_route_releases_the_clients_of_an_undone_switch_even_if_the_next_switch_is_refused(move):
+    with pytest.raises(MigrateError, match=r"undone .* --hold-command failed: .* not routed"):
+        move.switch("cutover", hold_command=f"echo held > {move.proxy}; false", route_command="false")
+    with pytest.raises(MigrateError, match=r"last verification .* has routed the clients"):
+        move.switch("cutover", **move.commands, verify_age=0)
+    assert move.is_routed and "route_error" not in move.process.status()
+
+
+@pytest.mark.all
 @pytest.mark.parametrize(
     ("step", "number", "status", "text"),
     [

@@ -9,7 +9,7 @@ from unittest.mock import Mock
 import pytest
 from pyetcd.migrate.compare.users import users_and_roles
 from pyetcd.migrate.errors import MigrateError
-from pyetcd.migrate.fencing.fences import AuthFence
+from pyetcd.migrate.fencing.fences import AuthFence, CommandFence
 from pyetcd.migrate.fencing.pause import Pause
 from pyetcd.migrate.fencing.run_fence_command import run_command
 from pyetcd.migrate.state.operation_mutex import OperationLock
@@ -93,6 +93,16 @@ def test_command_ends_an_earlier_command_that_still_runs(tmp_path):
         earlier = pool.submit(run_command, "sleep 200", os.environ, 200, pid_file=pid_file)
         assert until(lambda: pid_file.exists() and pid_file.read_text())
         run_command("true", os.environ, 60, pid_file=pid_file)
+    assert f"status {-signal.SIGKILL}" in str(earlier.exception())
+
+
+def test_unfence_command_ends_a_fence_command_that_still_runs(tmp_path, monkeypatch):
+    monkeypatch.setattr("pyetcd.migrate.fencing.fences.SHUTDOWN_UNDO_SECONDS", 0)
+    fence = CommandFence(Mock(endpoints=[]), Mock(state_dir=tmp_path), "sleep 200", "true")
+    with ThreadPoolExecutor() as pool:
+        earlier = pool.submit(fence.block_writes, Mock(remaining=200, is_canceled=lambda: False))
+        assert until(lambda: any(each.read_text() for each in tmp_path.iterdir()))
+        fence.unblock_writes()
     assert f"status {-signal.SIGKILL}" in str(earlier.exception())
 
 

@@ -8,6 +8,7 @@ import pytest
 from pyetcd.migrate.errors import MigrateError
 from pyetcd.migrate.runner.control_socket import send_command
 
+from pyetcd.client import Client as PublicClient
 from tests.migrate.auth_client import User
 from tests.migrate.switch.scene import Scene
 from tests.migrate.workload import Client
@@ -112,3 +113,13 @@ def test_write_that_no_ordinary_user_may_make_reveals_a_root_client(tmp_path):
         with repeating(lambda: app.put(b"/app/key", b"")):
             plan = scene.switch("cutover", dry_run=True)
         assert plan["obstacles"] == [] and "logins were not checked" in str(plan["warnings"])
+
+
+def test_rollback_of_a_mirror_warns_if_its_tokens_would_hang_on_the_old_cluster(tmp_path):
+    with Scene(tmp_path, "mirror") as scene:
+        secured_mirror(scene)
+        scene.switch("cutover", **scene.commands)
+        with PublicClient(scene.target.endpoint, user="root", password="secret", timeout=60) as client:
+            for _ in range(100):  # These requests lengthen only the member's Raft log.
+                client.delete("missing")
+        assert "can hang" in str(scene.switch("rollback", dry_run=True)["warnings"])
