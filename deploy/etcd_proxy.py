@@ -150,6 +150,21 @@ def connect_to_haproxy(connection: socket.socket) -> None:
     ask_haproxy(connection, "prompt")
 
 
+def log(text: str) -> None:
+    with suppress(OSError):  # A closed terminal or pipe must not turn a finished route into a failure.
+        print(text, flush=True)
+
+
+def require_no_orphan() -> None:
+    with suppress(OSError), socket.socket(socket.AF_UNIX) as connection:
+        connect_to_haproxy(connection)
+        if found := re.search(rb"\nPid: (\d+)", ask_haproxy(connection, "show info")):
+            raise ProxyError(
+                "the HAProxy of a killed proxy still serves the clients, but cannot hold them; "
+                f"run 'kill {int(found[1])}', and start the proxy again"
+            )
+
+
 def save_route(text: str) -> None:
     """Save the route durably, so that a restarted proxy never returns to a former primary."""
     with open(f"{SAVED_ROUTE}.new", "w") as file:
@@ -184,7 +199,7 @@ class Supervisor:
             save_route(request)
             self.start()
             self._members = members
-        print("The clients are held." if request == HELD else f"The clients are routed to {request}.", flush=True)
+        log("The clients are held." if request == HELD else f"The clients are routed to {request}.")
 
     def has_crashed(self) -> bool:
         return self._process is not None and self._process.poll() is not None
@@ -220,7 +235,7 @@ class Supervisor:
                     if time.monotonic() > min(busy_at + self._options.grace, began + self._options.drain_timeout):
                         break
                 if calls:
-                    print(f"--drain-timeout has passed, so {calls} running calls are interrupted.", flush=True)
+                    log(f"--drain-timeout has passed, so {calls} running calls are interrupted.")
         self.stop()
 
     def stop(self) -> None:
@@ -270,10 +285,12 @@ def run(options: argparse.Namespace) -> None:
         raise ProxyError("haproxy is not in PATH; install HAProxy 2.6 or later")
     program, (_, host, port) = os.path.abspath(program), parse_address(options.listen)
     enter_directory(options.dir, tls_files(options))
+    require_no_orphan()
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
     listener = socket.create_server((host, port), family=family, backlog=MAX_SOCKETS)
     supervisor, saved = Supervisor(options, program, listener), Path(SAVED_ROUTE)
     signal.signal(signal.SIGTERM, signal.default_int_handler)
+    signal.signal(signal.SIGHUP, signal.SIG_IGN)  # HAProxy survives a logout, and would be left without control.
     with suppress(KeyboardInterrupt), socket.socket(socket.AF_UNIX) as control:
         control.bind(CONTROL_SOCKET)
         control.listen()

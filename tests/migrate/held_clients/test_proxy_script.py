@@ -8,6 +8,7 @@ import os
 import signal
 import socket
 import ssl
+import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 
@@ -177,6 +178,23 @@ def test_route_to_several_hosts_names_the_failed_host_and_still_routes_the_other
         done = run_script("route", "--hosts=first,missing,second", env=environment)
         assert done.returncode == 1 and "'route' failed on missing;" in done.stderr
         assert read(proxy.endpoint) == read(second.endpoint) == servers[1]
+
+
+def test_proxy_survives_a_logout_and_a_restart_names_the_haproxy_of_a_killed_proxy(servers, tmp_path):
+    proxy = HoldingProxy(servers[0], tmp_path)
+    with subprocess.Popen(proxy.arguments(), stdout=subprocess.PIPE, start_new_session=True) as process:
+        try:
+            assert process.stdout.readline()
+            process.stdout.close()
+            process.send_signal(signal.SIGHUP)
+            proxy.route(servers[1])
+            assert read(proxy.endpoint) == servers[1]
+            [haproxy] = psutil.Process(process.pid).children()
+            process.kill()
+            process.wait()
+            assert f"'kill {haproxy.pid}'" in run_script(*proxy.arguments()[2:]).stderr
+        finally:
+            os.killpg(process.pid, signal.SIGKILL)
 
 
 def test_unsafe_options_and_a_directory_in_use_are_refused(proxy, servers, tmp_path):
