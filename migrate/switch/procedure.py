@@ -145,6 +145,7 @@ class Switch:
 
     def undo(self) -> None:
         self.pause.restore_timeouts()
+        self._failures += self.old.review_opening()
         self._apply_state(primary=self.old, standby=self.new)
         self.route()
         self._lock.run_final_step(self._resume)

@@ -40,9 +40,12 @@ class Side:
     """A cluster during one switch. The defaults suit a side whose clients the migration controls completely."""
 
     name: str  # What messages call this side, such as "the source".
-    urls: Sequence[str]
     connections: Sequence[ClusterClient] = ()
     can_follow = True  # Whether the side can receive the writes of the next primary.
+
+    @property
+    def urls(self) -> Sequence[str]:
+        raise NotImplementedError
 
     def revision(self) -> int:
         raise NotImplementedError
@@ -115,7 +118,13 @@ class RemoteSide(Side):
         self.name, self._active, self._options, self._kind = name, active, options, fence
         self._client = client = active.source
         self._fence = make_fence(client, active.state_file, fence, options.command, options.undo)
-        self.urls, self.connections = [client.for_endpoint(each).url for each in client.endpoints], [client]
+        self.connections = [client]
+
+    @property
+    def urls(self) -> Sequence[str]:
+        """The given members may all be down. Unused advertised URLs are left out, because they can name the proxy."""
+        client = self._client
+        return [client.for_endpoint(each).url for each in dict.fromkeys([*client.endpoints, client.endpoint])]
 
     def revision(self) -> int:
         return self._client.revision()

@@ -49,9 +49,13 @@ class MemberSide(Side):
     def __init__(
         self, replication: Replication, urls: Sequence[str], remaining_ttls: Callable[[], dict[int, float]] = dict
     ) -> None:
-        self.urls = urls
+        self._urls = urls
         self._replication, self._member = replication, replication.member
         self._remaining_ttls = remaining_ttls
+
+    @property
+    def urls(self) -> Sequence[str]:
+        return self._urls
 
     def revision(self) -> int:
         return self._member.revision

@@ -48,6 +48,12 @@ def test_failed_hold_is_forgotten_and_a_failed_route_can_be_replaced(move):
 
 
 @pytest.mark.all
+def test_undo_without_an_unfence_command_says_that_the_fence_remains(move):
+    with pytest.raises(MigrateError, match=r"undone .* no cluster accepts writes until you remove it"):
+        move.switch("cutover", fence="command", command="false")
+
+
+@pytest.mark.all
 def test_corrected_route_releases_the_clients_of_an_undone_switch_even_if_the_next_switch_is_refused(move):
     with pytest.raises(MigrateError, match=r"undone .* --hold-command failed: .* not routed"):
         move.switch("cutover", hold_command=f"echo held > {move.proxy}; false", route_command="false")

@@ -70,6 +70,15 @@ def test_long_leases_are_read_only_once_so_that_they_do_not_prolong_the_pause(mo
     assert renew.call_args.args[1] == [5]
 
 
+def test_route_includes_the_member_to_which_the_migration_has_failed_over():
+    with closing(ClusterClient(["127.0.0.1:1"])) as client:
+        client.set_discovered(["http://127.0.0.1:2", "http://127.0.0.1:3"])
+        side = EtcdSide(Mock(source=client), CutoverOptions(), Mock(), list)
+        assert side.urls == ["http://127.0.0.1:1"]
+        client.next_endpoint(client.endpoint)
+        assert side.urls == ["http://127.0.0.1:1", "http://127.0.0.1:2"]
+
+
 def test_client_write_to_kine_after_the_drain_undoes_the_cutover():
     lag = Mock(written_at=1.0)
     side = KineSide(Mock(**{"source.endpoints": []}), CutoverOptions(), lag)
