@@ -64,8 +64,8 @@
 #+  make cluster-faults      Inject faults into a three-node cluster.
 #+                             Example: FAULTS="--seconds 1800 --seed 2 --members opp"
 #+  make migrate-faults      Inject faults into migrations, rollbacks and exports, and check what clients observe.
-#+  make migrate-mutations   Plant bugs in the migration, and report whether the checker finds them.
 #+                             Example: MIGRATE="--seeds 20"
+#+  make migrate-mutations   Plant bugs in the migration, and report whether the checker finds them.
 #+  make soak                Check memory, file and disk usage under sustained load and crashes.
 #+                             Example: SOAK="--seconds 600"
 #+  make soak-cluster        Check that a three-node cluster does not age during ten million writes.
