@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import copy
+import gc
 import threading
 import weakref
 from collections.abc import Iterator
@@ -49,10 +50,7 @@ def current_callers() -> list[Caller]:
 def has_returned(task: Caller, lock: object) -> bool:
     """Return whether the result of a finished task is ``lock``, or has it as an item or an attribute."""
     result = getattr(task, "_result", None)  # ``result()`` would keep asyncio from logging the task's exception.
-    if isinstance(result, tuple | list | set):
-        return any(each is lock for each in result)
-    fields = result if isinstance(result, dict) else getattr(result, "__dict__", {})
-    return any(each is lock for each in (result, *fields.values()))
+    return any(each is lock for each in (result, *gc.get_referents(result, getattr(result, "__dict__", None))))
 
 
 class TracksCallers:

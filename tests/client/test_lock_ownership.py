@@ -3,6 +3,7 @@
 import asyncio
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AsyncExitStack, ExitStack
+from dataclasses import make_dataclass
 from unittest import mock
 
 import pytest
@@ -308,3 +309,46 @@ async def test_awaiting_a_lost_lock_campaigns_again(client, new_lock, take):
     await take(lock)
     assert lock.token > token and lock.locked() and not lock.lost.is_set()
     await lock.release()
+
+
+@pytest.mark.asyncio
+async def test_lock_that_a_helper_returns_in_an_object_with_slots_can_be_entered(new_lock):
+    async def helper():
+        return make_dataclass("Job", ["lock"], slots=True)(await new_lock())
+
+    task = asyncio.create_task(helper())
+    while not task.done():
+        await asyncio.sleep(0.01)
+    lock = task.result().lock
+    assert lock.token == await enter(lock)
+
+
+@pytest.mark.usefixtures("frequent_renewals")
+def test_worker_that_lost_the_lock_cannot_release_the_next_acquisition_of_its_waiting_dispatcher(server):
+    client = server.client(timeout=TIMEOUT)
+    lock = client.lock("job", ttl=3600, wait=TIMEOUT)
+    assert lock.acquire()
+    token, wait_for_mutex = lock.token, lock._locking._mutex.acquire
+
+    def lose_while_waiting(timeout):
+        client.delete_prefix("job/")
+        return wait_for_mutex(timeout)
+
+    with mock.patch.object(lock._locking._mutex, "acquire", lose_while_waiting):
+        assert lock.acquire()
+    with ThreadPoolExecutor(1) as worker:
+        assert worker.submit(lambda: (lock.token, lock.locked())).result() == (token, False)
+        with pytest.raises(LeaseLost):
+            worker.submit(lambda: lock.release()).result()
+        assert worker.submit(lock.locked).result() and lock.token > token
+
+
+@pytest.mark.usefixtures("frequent_renewals")
+def test_all_threads_see_an_acquisition_that_starts_before_the_client_notices_the_loss(server):
+    client = server.client(timeout=TIMEOUT)
+    lock = client.lock("job", ttl=3600, wait=TIMEOUT)
+    assert lock.acquire()
+    client.delete_prefix("job/")
+    assert lock.acquire()
+    with ThreadPoolExecutor(1) as monitor:
+        assert monitor.submit(lock.locked).result()

@@ -50,6 +50,7 @@ class Acquisition:
         callers: The caller that requested the acquisition or entered its block, and then those that waited for it.
         follows: The blocks that started the first caller after they had released the lock.
         looked_up_by: The caller that looked up ``acquire``, which it may have passed to a helper.
+        is_handed_over: Whether its user waited for it to end, so that other code is expected to release it.
     """
 
     candidate: Candidate
@@ -57,6 +58,7 @@ class Acquisition:
     callers: Sequence[Caller] = ()
     follows: Collection[Acquisition] = ()
     looked_up_by: Sequence[Caller] = ()
+    is_handed_over: bool = False
     state: State = State.NEW
 
     @property

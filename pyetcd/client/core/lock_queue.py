@@ -102,6 +102,16 @@ class Candidate:
         if not (await self._session.call(READ_ONLY_TXN, request, timeout=timeout, background=True)).succeeded:
             raise LeaseLost(f"the lock was lost because its key {self.key!r} was deleted")
 
+    async def is_known_lost(self, timeout: float) -> bool:
+        """Return whether the lease has ended, or the server reports within ``timeout`` seconds that the key is gone."""
+        if not self.holds_lock:
+            return True
+        try:
+            await self._check_key(min(timeout, self._session.timeout))
+        except errors.EtcdError as error:
+            return isinstance(error, LeaseLost)
+        return False
+
     def _check_open(self) -> None:
         if self._closed:
             raise NotAcquired("the lock or election campaign was closed while the client was waiting for its turn")

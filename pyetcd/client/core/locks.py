@@ -131,9 +131,9 @@ class ReusableLock(Generic[E]):
     def claimed(self, acquisition: Acquisition) -> None:
         """Let a new acquisition replace the ones that its user has lost."""
         for each in self.ownership.lost:
-            if each is not acquisition and (
-                each.user == acquisition.user or (each.callers[0].done() and each.user in acquisition.callers)
-            ):
+            if each is acquisition or each.is_handed_over:
+                continue
+            if each.user == acquisition.user or (each.callers[0].done() and each.user in acquisition.callers):
                 self.ownership.apply(each, Action.CLOSE)
         if acquisition.lost.is_set():
             self._end_if_lost()
@@ -151,7 +151,7 @@ class ReusableLock(Generic[E]):
         self.ownership.apply(lost, Action.CLOSE)
         await lost.candidate.close()
 
-    async def acquire(self, wait: float | None) -> Acquisition:
+    async def acquire(self, wait: float | None, callers: Sequence[Caller] = ()) -> Acquisition:
         """Acquire the lock within ``wait`` seconds. The caller must apply the first action to the result at once.
 
         Raises NotAcquired if the wait times out or ``close`` is called, and another EtcdError if a request fails.
@@ -162,9 +162,12 @@ class ReusableLock(Generic[E]):
         deadline = now() + validate_seconds(wait, "wait")
         with self._mutex.guard:
             self._end_if_lost()  # The thread that has set ``lost`` may not have done this yet.
-        if not await self._mutex.acquire(wait):
+        own = await self._still_held_by(callers or self._callers(), deadline - now())
+        if not await self._mutex.acquire(None if wait is None else max(0.0, deadline - now())):
             raise NotAcquired("timed out waiting for the lock: another thread or task is using this lock object")
         try:
+            if own is not None:
+                own.is_handed_over = True
             if self._latest is not None and self._lost.is_set():  # Its key may still be ahead in the queue.
                 self._space.session.transport.start(self._latest.close())
             candidate = await self._wait_in_queue(close_count, None if wait is None else deadline - now())
@@ -172,6 +175,13 @@ class ReusableLock(Generic[E]):
         except BaseException:
             self._mutex.release()
             raise
+
+    async def _still_held_by(self, callers: Sequence[Caller], wait: float) -> Acquisition | None:
+        """Return the first caller's acquisition. Ask the server, because the caller may know of a loss before we do."""
+        current = self.ownership.current
+        if wait <= 0 or current is None or current.user not in callers[:1]:
+            return None
+        return None if await current.candidate.is_known_lost(wait) else current
 
     async def _wait_in_queue(self, close_count: int, wait: float | None) -> Candidate:
         lost = self._lost if self._latest is None else self._new_event()

@@ -293,7 +293,8 @@ class Lock(Resource, TracksCallers):
                 that does not wait. The client's own timeout also applies to each request.
         """
         try:
-            self._claim(run(self._locking.acquire(resolve_timeout(blocking, timeout, self._wait))), Action.ACQUIRE)
+            wait = resolve_timeout(blocking, timeout, self._wait)
+            self._claim(run(self._locking.acquire(wait, self._looked_up_by)), Action.ACQUIRE)
         except NotAcquired:
             return False
         return True
