@@ -54,6 +54,8 @@ _UNFINISHED: Final = b"\xfe"  # stores the key of the first uncommitted revision
 _FEW_ROWS: Final = 64
 _FEW_BYTES: Final = 256 << 10
 _KEY: Final = Bucket.KEY
+_DELETION_BYTES: Final = 40  # the size of a deletion marker in a table
+_TABLE_OVERHEAD: Final = 64 << 10
 _REWRITTEN_AT_ONCE: Final = 2 << 30  # RocksDB rewrites a larger database in parts
 
 
@@ -376,8 +378,7 @@ class RocksBackend:
         compact_options.set_exclusive_manual_compaction(False)
         # The last level also has deleted rows if a reader still needed them when they were compacted.
         compact_options.set_bottommost_level_compaction(BottommostLevelCompaction.force_optimized())
-        # After a failed flush, RocksDB rejects writes, so do not start one that cannot fit.
-        self._require_space(self._db.property_int_value("rocksdb.cur-size-all-mem-tables") or 0)
+        self._require_space_for_flush()
         self.flush()
         # A rewrite that fills the disk can make a WAL write fail, and RocksDB then refuses even a rewrite that fits.
         if not self._has_space(min(self.size_on_disk(), _REWRITTEN_AT_ONCE)):
@@ -391,6 +392,16 @@ class RocksBackend:
                 resolve_fd_paths(f"the defragmentation failed, but the data is intact. See {self.path}/LOG")
             )
         self._account.shrink()
+
+    def _require_space_for_flush(self) -> None:
+        """Refuse a flush that may not fit, because RocksDB rejects writes after a failed flush."""
+        number = self._db.property_int_value
+        size = number("rocksdb.cur-size-all-mem-tables") or 0
+        if not (self._has_space(size) or number("rocksdb.num-snapshots") or number("rocksdb.num-immutable-mem-table")):
+            # The flush omits deleted values, because no snapshot needs them.
+            size = self._tables.measure() + _DELETION_BYTES * (number("rocksdb.num-entries-active-mem-table") or 0)
+            size += _TABLE_OVERHEAD
+        self._require_space(size)
 
     def _has_space(self, size: int) -> bool:
         disk = os.statvfs(self.path)

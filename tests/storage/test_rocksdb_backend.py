@@ -315,3 +315,17 @@ def test_rocksdb_backend_batches_small_commits_but_writes_large_commits_immediat
         assert backend.size() > backend.size_in_use()
     assert backend.commit_timings.count == writes
     backend.abandon()
+
+
+def test_defragmentation_needs_no_space_for_unflushed_values_that_were_deleted(tmp_path, monkeypatch):
+    backend = RocksBackend(str(tmp_path))
+    monkeypatch.setattr(os, "statvfs", lambda _: os.statvfs_result((1024, 1024, 9000, 500, 500, 0, 0, 0, 0, 255)))
+    backend.put(Bucket.KEY, b"a", bytes(2 << 20))
+    backend.commit()
+    with pytest.raises(rocksdb_backend.DefragmentationFailed, match="no space left on device"):
+        backend.compact_files()
+    backend.delete(Bucket.KEY, b"a")
+    backend.commit()
+    backend.compact_files()
+    assert backend.size_on_disk() < 500 << 10
+    backend.close()
