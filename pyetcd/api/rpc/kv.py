@@ -199,7 +199,7 @@ class KVService:
         header = self.member.header(result.revision)
         tail = range_tail(result)
         kvs = result.kvs
-        if kvs.size < LAZY_REPLY_BYTES and not call.backlogged:
+        if kvs.size < LAZY_REPLY_BYTES and not call.backlogged and not kvs.needs_reads():
             call.reply(b"".join((header, *kvs.pieces(), tail)))
         else:
             size = len(header) + kvs.size + len(tail)

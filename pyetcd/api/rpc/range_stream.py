@@ -18,7 +18,7 @@ from pyetcd.event_loop_interface import abort_on_error
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.varint import varint
 from pyetcd.state.apply.kv import to_query
-from pyetcd.state.mvcc.key_value_codec import any_reference, key_of
+from pyetcd.state.mvcc.key_value_codec import key_of
 from pyetcd.state.mvcc.range_types import Query, RangeResult
 from pyetcd.state.mvcc.response_chunks import EMPTY, Rope
 from pyetcd.transport.http2.grpc_method import Code
@@ -82,7 +82,7 @@ def send_count(guard: Guard, caller: Caller, call: Call, q: Query) -> None:
 def send(call: Call, header: bytes, kvs: Rope, tail: bytes) -> None:
     """Send a RangeResponse wrapped in a RangeStreamResponse."""
     head = b"\x0a" + varint(len(header) + kvs.size + len(tail)) + header
-    if kvs.size < PENDING_BYTES and not any(map(any_reference, kvs.chunks)):
+    if kvs.size < PENDING_BYTES and not kvs.needs_reads():
         call.send(b"".join((head, kvs.join(), tail)))
     else:  # The number of keys follows from the previous chunk, whose values can be much smaller.
         call.send_lazily(len(head) + kvs.size + len(tail), chain((head,), kvs.pieces(), (tail,)))

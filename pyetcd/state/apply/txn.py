@@ -111,7 +111,7 @@ class TxnBudget:
 
         Raises NeedsSlices if the transaction is now too large to apply in one step.
         """
-        self.add(range_cost(store, r.key, r.range_end, self.left) if r.range_end else value_cost(store, r.key))
+        self.add(range_cost(store, r.key, r.range_end, self.left) if r.range_end else value_cost(store, r.key, True))
 
 
 # -- compares ---------------------------------------------------------------------------------------------------
@@ -297,7 +297,8 @@ def read(applier: KVApplier, r: Txn) -> Iterator[ApplyResult | None]:
 def _read_response(revision: int, succeeded: bool, results: list[RangeResult]) -> ApplyResult:
     """Encode the response of a read-only transaction. A large response is assembled while it is sent."""
     header, body = encode_header(revision), b"\x10\x01" if succeeded else b""
-    if sum([result.kvs.size for result in results]) <= _JOINED_RESPONSE_BYTES:
+    is_small = sum([result.kvs.size for result in results]) <= _JOINED_RESPONSE_BYTES
+    if is_small and not any([result.kvs.needs_reads() for result in results]):
         responses = [tagged(b"\x1a", tagged(b"\x0a", header + each.kvs.join() + range_tail(each))) for each in results]
         return ApplyResult(revision, body + b"".join(responses))
     pieces: list[Iterable[bytes]] = []
@@ -393,7 +394,7 @@ def check(applier: KVApplier, r: Txn, path: Path, budget: TxnBudget) -> None:
                 budget.add(MAX_SINGLE_STEP_COST if request.range_end else _OLD_VALUE_COST)
         elif kind == "request_put":
             put = op.request_put
-            budget.add(value_cost(store, put.key))
+            budget.add(value_cost(store, put.key, put.prev_kv or put.ignore_value))
             applier.put_operands(put)
             budget.reads += reads_previous(put)
         elif kind == "request_txn":

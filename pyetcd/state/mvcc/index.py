@@ -97,7 +97,9 @@ class Index:
     def uncached_size(self, key: bytes) -> int:
         """Return how many bytes ``get`` would read from the backend."""
         entry = self.live.get(key)
-        return full_size(entry) if entry is not None and entry[0] == REFERENCE else 0
+        if entry is None or entry[0] != REFERENCE or self.values.find_recent([referenced_revision(entry)])[0]:
+            return 0
+        return full_size(entry)
 
     def with_value(self, entry: bytes) -> bytes:
         """Return the complete KeyValue for an entry that is current, or that the newest revision has replaced."""

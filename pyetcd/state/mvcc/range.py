@@ -35,7 +35,7 @@ SLICE: Final = 400  # the number of entries processed per slice
 SCANNED_ENTRIES: Final = 10_000  # the number of entries searched for a reference per slice
 BATCH_OVERHEAD: Final = 50  # the work of reading an empty part, in entries
 ENTRY_BYTES: Final = 4096  # reading or copying this many bytes is as much work as one entry
-REFERENCE_COST: Final = 8  # reading a value from the backend is as much work as this many entries
+REFERENCE_COST: Final = 32  # reading a value from the backend is as much work as this many entries
 MAX_DIRECT_COST: Final = 8  # a costlier value on disk is read like a range, because a transaction can read many
 
 Entry = bytes | int  # an entry of the key tree, or the packed revision of an older KeyValue
@@ -95,10 +95,16 @@ def keys_cost(index: Index, keys: Iterable[bytes]) -> int:
     return _entries_cost([entry for entry in map(index.live.get, keys) if entry is not None])
 
 
-def value_cost(index: Index, key: bytes) -> int:
-    """Estimate the work that the size of its value adds to an operation on ``key``, in entries."""
+def value_cost(index: Index, key: bytes, is_read: bool = False) -> int:
+    """Estimate the work that its value adds to an operation on ``key``, in entries.
+
+    Without ``is_read``, only a watcher may need the value, so the read counts only while the disk is slow.
+    """
     entry = index.live.get(key)
-    return 0 if entry is None else full_size(entry) // ENTRY_BYTES
+    if entry is None:
+        return 0
+    counts_read = entry[0] == REFERENCE and (is_read or index.values.budget.is_slow)
+    return full_size(entry) // ENTRY_BYTES + (REFERENCE_COST if counts_read else 0)
 
 
 def _entries_cost(entries: Chunk) -> int:

@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 
 from pyetcd.response_pause import Pause
+from pyetcd.state.mvcc.key_value_codec import any_reference
 
 PIECE: Final = 64 * 1024
 """The maximum size of each byte string that a Rope yields.
@@ -36,6 +37,10 @@ class Rope:
         self.size = size
         self.chunks = chunks
         self.load = load
+
+    def needs_reads(self) -> bool:
+        """Return whether any value has yet to be read from the backend."""
+        return self.load is not None and any(map(any_reference, self.chunks))
 
     def complete_chunks(self, pauses: bool = False) -> Iterator[Chunk]:
         """Yield the entries in chunks without references. Missing values are read as the iteration proceeds.

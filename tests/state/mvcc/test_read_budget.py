@@ -5,7 +5,8 @@ import pytest
 from pyetcd.event_loop_interface import run_in_slices
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.response_pause import Pause
-from pyetcd.state.mvcc import Query
+from pyetcd.state.apply.result import SlicedWork
+from pyetcd.state.mvcc import Query, value_loader
 from pyetcd.state.mvcc.memory_backend import MemoryBackend
 from tests.simulation.machine import load_machine
 
@@ -71,3 +72,31 @@ def test_values_that_are_read_while_responses_are_sent_wait_in_the_same_queue():
         send(disk.store.range(Query(b"k", b"l")).kvs.pieces(), [])
     assert disk.most_reads_per_iteration() == 1 and disk.store.values.misses == 1 + 5 * len(KEYS)
     assert disk.results == [b"".join(disk.store.range(Query(b"k", b"l")).kvs.pieces())] * 5
+
+
+def test_transaction_without_room_to_read_ahead_leaves_its_reads_to_the_sender(monkeypatch):
+    monkeypatch.setattr(value_loader, "RESPONSE_BYTES", 0)
+    disk = SlowDisk()
+    disk.start(disk.machine.read_txn(rpc.TxnRequest(success=[{"request_range": {"key": b"k", "range_end": b"l"}}])))
+    assert disk.most_reads_per_iteration() == 1
+    (response,) = rpc.TxnResponse.FromString(b"".join(disk.results[0].pieces)).responses
+    assert [kv.value for kv in response.response_range.kvs] == KEYS
+
+
+@pytest.mark.parametrize("kind", ["request_put", "request_delete_range"])
+def test_write_that_returns_many_uncached_values_reads_them_in_steps(kind):
+    machine, keys = load_machine(MemoryBackend(), cache_bytes=0), [b"%d" % number for number in range(40)]
+    for key in keys:
+        machine.store.put(key, key)
+    request = rpc.TxnRequest(success=[{kind: {"key": key, "prev_kv": True}} for key in keys])
+    assert isinstance(machine.apply("txn", request, 0.0, None, 1), SlicedWork) and not machine.store.values.misses
+
+
+def test_get_of_a_value_that_was_just_written_to_a_full_cache_does_not_wait():
+    store = load_machine(MemoryBackend(), cache_bytes=16_000).store
+    for key in KEYS:
+        store.put(key, bytes(1000))
+    budget = store.values.budget
+    budget.is_spent = True
+    assert budget.advance(store.range_steps(Query(KEYS[-3]))) is None
+    assert budget.advance(store.range_steps(Query(KEYS[-1]))).count == 1
