@@ -110,7 +110,7 @@ class Report:
         gaps = {
             "requests and fields that Kubernetes does not use": self.kubernetes,
             f"{pluralize(len(skipped), 'skipped case')} ({groups})": len(skipped),
-            "authentication, alarms and compaction (see --dedicated-cluster)": may_be_proxy,
+            "locks, elections, authentication, alarms and compaction (see --dedicated-cluster)": may_be_proxy,
             pluralize(steps, "skipped step"): steps,
             f"the rest of {pluralize(unfinished, 'unfinished case')}": unfinished,
             pluralize(self.unselected, "unselected case"): self.unselected,

@@ -46,6 +46,7 @@ def test_cluster_behind_a_namespace_keeps_its_users_history_and_leases_without_t
     run = ["run", f"--endpoint={address}", "--only=kubernetes/create", "--only=kubernetes/compacted"]
     with Etcd() as etcd, connect(etcd.endpoint) as direct, connect(address) as proxied:
         etcd.client().put("/production", "a")
+        etcd.client().put("nobody", "a")  # lock/lock unlocks this key.
         flags = [f"--endpoints={etcd.endpoint}", f"--listen-addr={address}", f"--advertise-client-url={address}"]
         with subprocess.Popen(
             [require_tool("etcd"), "grpc-proxy", "start", "--namespace=/a/", *flags], cwd=tmp_path
@@ -53,8 +54,9 @@ def test_cluster_behind_a_namespace_keeps_its_users_history_and_leases_without_t
             try:
                 proxied.unary_unary("/etcdserverpb.Maintenance/Status")(b"", wait_for_ready=True, timeout=120)
                 old = direct, "KV/Range", rpc.RangeRequest(key=b"/production", revision=2), rpc.RangeResponse
-                main([*run, "--only=auth/permissions_txn", "--only=kv/quota_alarm_only"])
-                assert "pass --dedicated-cluster): 3 cases" in capsys.readouterr().err
+                main([*run, "--only=auth/permissions_txn", "--only=kv/quota_alarm_only", "--only=lock/lock"])
+                assert etcd.client().get("nobody")
+                assert "pass --dedicated-cluster): 4 cases" in capsys.readouterr().err
                 assert call_rpc(*old).kvs and probe(direct).mapping.auth_revision == 0
                 main([*run, "--dedicated-cluster"])
                 with pytest.raises(grpc.RpcError, match="compacted"):

@@ -162,7 +162,8 @@ def _affects_whole_cluster(rpc: Rpc, request: Message | None) -> bool:
     if isinstance(request, rpc_pb2.AlarmRequest) and request.action == rpc_pb2.AlarmRequest.GET:
         return False
     names = ("Auth.", "KV.Compact", "Maintenance.Alarm", "Maintenance.Defragment", "Maintenance.MoveLeader")
-    return rpc.name.startswith(names)
+    # etcd's gRPC proxy forwards locks and elections without its namespace, and Unlock deletes any key that it names.
+    return rpc.name.startswith((*names, "Lock.", "Election."))
 
 
 def _safety_check_for(rpc: Rpc) -> SafetyCheck:
