@@ -455,20 +455,19 @@ def _wide_control_plane(options: dict[str, Any], release: str, request: pytest.F
     return plane
 
 
-@pytest.hookimpl(hookwrapper=True, tryfirst=True)
-def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> Iterator[None]:
-    """Run the tests that may need the user's cluster before a wider fixture redirects the whole process."""
-    yield
-    if not _is_isolated(config) and (first := _first_wide_test(items)):
-        start = items.index(first)
-        items[start:] = sorted(items[start:], key=_uses_control_plane)
+def _wide_tests(session: pytest.Session) -> list[pytest.Item]:
+    return [each for each in session.items if _uses_control_plane(each, WIDE_FIXTURES)]
 
 
-def _first_wide_test(tests: list[pytest.Item]) -> pytest.Item | None:
-    return next((each for each in tests if _uses_control_plane(each, WIDE_FIXTURES)), None)
-
-
+@pytest.hookimpl(tryfirst=True)
 def pytest_collection_finish(session: pytest.Session) -> None:
+    """Run the tests that may need the user's cluster before a wider fixture redirects the whole process.
+
+    In ``pytest_collection_modifyitems``, options such as ``--failed-first`` would change the order again.
+    """
+    if not _is_isolated(session.config) and (wide := _wide_tests(session)):
+        start = session.items.index(wide[0])
+        session.items[start:] = sorted(session.items[start:], key=_uses_control_plane)
     if any(map(_uses_control_plane, session.items)):
         _wide_fixtures(session)
 
@@ -485,7 +484,7 @@ def _wide_fixtures(session: pytest.Session) -> Any:
     plugins = session.config.pluginmanager
     if not plugins.has_plugin(SCOPES_PLUGIN):
         others = (each for each in session.items if not _uses_control_plane(each))
-        scopes = WideFixtures(others, _first_wide_test(session.items), _is_isolated(session.config))
+        scopes = WideFixtures(others, _wide_tests(session), _is_isolated(session.config))
         plugins.register(scopes, SCOPES_PLUGIN)
     return plugins.get_plugin(SCOPES_PLUGIN)
 

@@ -18,16 +18,16 @@ class WideFixtures:
     """A pytest plugin that makes the control plane the default cluster for as long as such a fixture exists.
 
     A fixture that does not request a control plane is also kept from the user's cluster while it starts and ends,
-    unless one of ``other_tests`` shares it. ``first_wide_test`` is the first test with such a fixture.
+    unless one of ``other_tests`` shares it. ``wide_tests`` use a module or session control plane.
 
     Attributes:
         planes: The control plane of each active fixture that depends on one, by the fixture's name.
     """
 
     def __init__(
-        self, other_tests: Iterable[pytest.Item], first_wide_test: pytest.Item | None, is_isolated: bool
+        self, other_tests: Iterable[pytest.Item], wide_tests: Iterable[pytest.Item], is_isolated: bool
     ) -> None:
-        self._first_wide_test = None if is_isolated else first_wide_test
+        self._wide_tests = set(() if is_isolated else wide_tests)  # emptied when any of them starts
         self._users_cluster = "" if is_isolated else describe_users_cluster()
         self._unredirected: set[object] = set()  # the active module and class fixtures of other tests
         self._other_tests = set(other_tests)
@@ -57,7 +57,7 @@ class WideFixtures:
     @pytest.hookimpl(trylast=True)
     def pytest_runtest_teardown(self, item: pytest.Item, nextitem: pytest.Item | None) -> None:
         """End the module fixtures of other tests while their cleanup can still reach the user's cluster."""
-        if self._unredirected and nextitem is self._first_wide_test is not None:
+        if self._unredirected and nextitem in self._wide_tests:
             state = getattr(item.session, "_setupstate", None)  # pytest has no public API to end a scope.
             if teardown := getattr(state, "teardown_exact", None):
                 teardown(item.session)
@@ -80,6 +80,8 @@ class WideFixtures:
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtest_setup(self, item: pytest.Item) -> None:
         self._is_other_test = item in self._other_tests
+        if item in self._wide_tests:
+            self._wide_tests.clear()
 
     @pytest.hookimpl(wrapper=True)
     def pytest_fixture_setup(self, fixturedef: Any, request: pytest.FixtureRequest) -> Generator[None, Any, Any]:

@@ -113,6 +113,21 @@ def test_without_isolation_other_tests_run_first_and_the_redirection_spans_the_r
     assert "control_plane_isolation = true" in line
 
 
+def test_other_tests_keep_the_users_cluster_with_failed_first(tmp_path):
+    (cache := tmp_path / ".pytest_cache/v/cache").mkdir(parents=True)
+    (cache / "lastfailed").write_text('{"test_a.py::test_first": true}')
+    _, moments = run_suite(tmp_path, "-p", "cacheprovider", "--failed-first")
+    assert moments["other"] == moments["cleanup"] == "own"
+
+
+def test_cleanup_keeps_the_users_cluster_if_a_scheduler_picks_another_wide_test(tmp_path):
+    (tmp_path / "scheduler.py").write_text(
+        "def pytest_runtestloop(session): session.items.append(session.items.pop(1))"
+    )
+    _, moments = run_suite(tmp_path, "-p", "scheduler")
+    assert moments["other"] == moments["cleanup"] == "own"
+
+
 def test_redirection_lasts_until_the_last_block_ends_in_any_order(tmp_path):
     before = dict(os.environ)
     with ExitStack() as session:
