@@ -96,7 +96,8 @@ def test_response_without_the_element_that_a_case_captures_is_a_difference(two, 
         return response.SerializeToString()
 
     with tampering_proxy(two[1], {"Lease.LeaseLeases": without_leases}) as url:
-        assert main(["duel", "--reference", two[0], "--endpoint", url, "--cases", "lock/lock_session"]) == 1
+        options = ["--cases", "lock/lock_session", "--dedicated-cluster"]
+        assert main(["duel", "--reference", two[0], "--endpoint", url, *options]) == 1
     assert "Lease.LeaseLeases: leases" in capsys.readouterr().err
 
 

@@ -1,12 +1,16 @@
 """Requests that affect a whole cluster need evidence that the endpoint is not a proxy's namespace."""
 
 import subprocess
+from unittest.mock import Mock
 
 import grpc
 import pytest
 from pyetcd.conformance.case_format.id_mapping import IdMapping
+from pyetcd.conformance.case_format.parse import parse_step
 from pyetcd.conformance.cli import main
+from pyetcd.conformance.skip_reasons import MAY_BE_PROXY
 from pyetcd.conformance.targets.external.direct_endpoint import shows_whole_cluster
+from pyetcd.conformance.targets.external.safe_requests import StepGuard
 from pyetcd.conformance.wire.client import connect
 from pyetcd.conformance.wire.probe_endpoint import Probe, call_rpc, probe
 
@@ -31,6 +35,14 @@ MEMBER = rpc.Member(ID=7, peerURLs=["http://localhost:2"], clientURLs=["http://l
 )
 def test_only_a_new_store_or_an_advertised_address_is_evidence(address, members, writes, expected):
     assert shows_whole_cluster(address, Probe("", IdMapping(member_id=7, revision=writes), members)) is expected
+
+
+@pytest.mark.parametrize(
+    "line", ["KV.Txn success { }", "KV.Txn failure { request_txn { success { } } }", "http POST /v3/lock/unlock {}"]
+)
+def test_request_that_crashes_a_proxy_or_leaves_its_namespace_is_skipped_only_on_a_possible_proxy(line):
+    guards = (StepGuard(Mock(may_be_proxy=each, user="", unix=False)) for each in (True, False))
+    assert [guard.skip_reason(parse_step(line)) for guard in guards] == [MAY_BE_PROXY, ""]
 
 
 def test_refusal_of_a_used_store_names_its_keys(capsys):

@@ -161,9 +161,18 @@ class StepGuard:
 def _affects_whole_cluster(rpc: Rpc, request: Message | None) -> bool:
     if isinstance(request, rpc_pb2.AlarmRequest) and request.action == rpc_pb2.AlarmRequest.GET:
         return False
+    if isinstance(request, rpc_pb2.TxnRequest):
+        return _has_empty_operation(request)  # It crashes etcd's gRPC proxy, which other clients may use.
     names = ("Auth.", "KV.Compact", "Maintenance.Alarm", "Maintenance.Defragment", "Maintenance.MoveLeader")
     # etcd's gRPC proxy forwards locks and elections without its namespace, and Unlock deletes any key that it names.
     return rpc.name.startswith((*names, "Lock.", "Election."))
+
+
+def _has_empty_operation(txn: rpc_pb2.TxnRequest) -> bool:
+    return any(
+        not each.WhichOneof("request") or _has_empty_operation(each.request_txn)
+        for each in (*txn.success, *txn.failure)
+    )
 
 
 def _safety_check_for(rpc: Rpc) -> SafetyCheck:
