@@ -12,6 +12,7 @@ from pyetcd.cli.parser_tree import command_tree
         "migrate start --from=a --once --to",
         "migrate start --from=a --to=b --seed",
         "migrate cutover --data-dir",
+        "migrate compare --from=a --to",
         "backup run --from=a archive --encryption-key-file",
         "backup recover archive --kubeconfig",
         "conformance run --endpoint",

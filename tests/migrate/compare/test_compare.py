@@ -129,7 +129,7 @@ def test_different_users_roles_and_authentication_settings_are_reported(pair):
     ]
 
 
-@pytest.mark.parametrize("option", ["--to=127.0.0.1:{port}", "--to=", "--cacert={path}/none", "--prefx=a"])
+@pytest.mark.parametrize("option", ["--to=127.0.0.1:{port}", "--cacert={path}/none", "--prefx=a"])
 def test_exit_status_is_2_if_the_clusters_cannot_be_compared(pair, option, monkeypatch, tmp_path):
     monkeypatch.setattr(command, "CONNECT_SECONDS", 0)
     assert pair.run(option.format(port=next(free_ports), path=tmp_path))[0] == 2

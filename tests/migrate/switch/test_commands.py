@@ -139,7 +139,6 @@ def test_dry_run_of_a_move_reports_the_lock_of_another_migration(move):
     assert "abandoned" in str(move.switch("cutover", dry_run=True)["obstacles"])
 
 
-@pytest.mark.parametrize("words", [["start", "--from=127.0.0.1:1", "--once", "--to="], ["cutover", "--hold-command="]])
-def test_empty_option_is_an_error_instead_of_being_ignored(words, tmp_path, capsys):
-    assert main([*words, f"--data-dir={tmp_path}"]) == 1
-    assert f"{words[-1][:-1]} is empty" in capsys.readouterr().err
+def test_empty_hold_command_is_an_error_instead_of_being_ignored(tmp_path, capsys):
+    assert main(["cutover", "--hold-command=", f"--data-dir={tmp_path}"]) == 1
+    assert "--hold-command is empty" in capsys.readouterr().err
