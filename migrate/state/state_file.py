@@ -4,7 +4,7 @@ The directory DATA_DIR/migrate/ contains:
 
 - ``state.json``: the state file.
 - ``control``: the control socket of the running process.
-- ``command.pid``: the process of the last hold or route command.
+- ``command.pid`` and ``fence.pid``: the processes of the last hold or route command and of the last fence command.
 - ``base.db``: the snapshot that is being copied.
 - ``next/``: the data directory that is being built from the snapshot.
 - ``log.jsonl``: the log, if the migration was started on a terminal.
@@ -12,8 +12,7 @@ The directory DATA_DIR/migrate/ contains:
 - ``sent-writes``: the checksums of the latest writes to another cluster (engine/ownership.py).
 - ``foreign-keys.jsonl``: the keys of other clients, if the state file cannot list all (engine/foreign_key_log.py).
 - ``backlog.db``: the changes that a move has received and not yet written (engine/backlog.py).
-- ``replaced.jsonl``: a backup of values that replication has overwritten in the old cluster. It holds only values that
-  clients wrote directly to the old cluster after the cutover.
+- ``replaced.jsonl``: the values of other clients that replication has overwritten or deleted.
 """
 
 from __future__ import annotations
