@@ -28,7 +28,9 @@ def examine_target(origin: RemoteOrigin, target: ClusterClient, *, overwrite: bo
     has_keys = count_keys(target.range, *prefix_range(prefix)) > 0
     may_be_copy = not (prefix or origin.cluster.is_kine) and (has_keys or replays or origin.revision() == 1)
     if may_be_copy and _is_copy(origin, target, revision, has_keys):
-        leases = [each.ID for each in describe_leases(target, lease_ids(target), keys=True) if each.keys]
+        # A lease without keys may belong to another client of the target, unless the origin has it too.
+        shared, found = set(lease_ids(origin.cluster)), describe_leases(target, lease_ids(target), keys=True)
+        leases = [each.ID for each in found if each.keys or each.ID in shared]
         return starting_state(revision, revision, leases, lockstep=True)
     if has_keys and not count_keys(origin.range, *prefix_range(prefix)):
         # A target that was restored before the source deleted its last keys is still a copy.

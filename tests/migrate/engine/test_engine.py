@@ -377,6 +377,17 @@ def test_restored_target_is_accepted_after_a_lease_expired_but_not_after_a_clien
         examine_target(pair.origin, pair.target, overwrite=False, replays=True)
 
 
+def test_restored_lease_without_keys_is_revoked_if_it_ends_before_the_first_round(pair):
+    for client in (pair.here, pair.there):
+        client.put(b"k", b"1")
+        client.grant(3600, 1)
+    foreign = pair.there.grant(3600, 2)
+    pair.begin(exact=True)
+    pair.here.revoke(1)
+    pair.destination.leases.sync()
+    assert lease_ids(pair.target) == [foreign]
+
+
 def test_cluster_is_distinguished_from_its_twin_but_not_from_itself(pair):
     require_distinct(pair.source, pair.target)
     with pytest.raises(MigrateError, match="both belong to the same cluster"):

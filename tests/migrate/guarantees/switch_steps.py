@@ -56,13 +56,13 @@ class SwitchSteps:
         self._interrupt("rollback", self.env.disconnect)
 
     def cutover_with_root_client(self) -> None:
-        """The fence cannot stop root, so the cutover must be refused before it starts."""
+        """The fence cannot stop root, so the cutover must be refused or undone."""
         self._operator.verify()
         client = Writer(self.router, {"old": self.env.source.root}, f"{LIVE_PREFIX}root/")
         client.start()
         try:
             client.await_condition("a write as root", lambda: client.rounds)
-            result = self.migration.subcommand("cutover", *self._flags("cutover"))
+            result = self.migration.subcommand("cutover", *self._flags("cutover"), ACCEPT)
         finally:
             client.finish()
         self.app.history.append(h.UnfencedClient("cutover", refused=ACCEPT_CLIENTS in result["stderr"]))
