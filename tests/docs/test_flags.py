@@ -42,7 +42,7 @@ def commands() -> Iterator[tuple[str, str]]:
 def test_every_flag_mentioned_in_the_docs_exists() -> None:
     unknown, found = [], 0
     for page, line in commands():
-        command = list(takewhile(re.compile("[a-z]+").fullmatch, line.split()))
+        command = list(takewhile(re.compile("[a-z][a-z-]*").fullmatch, line.split()))
         if command == ["migrate"]:
             command.append("start")  # the default subcommand
         known = (

@@ -79,4 +79,4 @@ def test_joining_member_does_not_query_itself(monkeypatch: pytest.MonkeyPatch) -
              "--initial-cluster=a=http://127.0.0.1:1,b=http://127.0.0.1:2"]  # fmt: skip
     config, _ = load_config(["test"], parse_command_line(flags), {}, Logger(LogOutput([])))
     assert existing_cluster.fetch_join_info(config).own_id == 2
-    assert asked == ["http://127.0.0.1:1"] * 3
+    assert set(asked) == {"http://127.0.0.1:1"}

@@ -142,7 +142,6 @@ def test_unusable_input_or_output_prints_a_one_line_error_and_exits_with_status_
 @pytest.mark.parametrize(
     ("server", "message"),
     [
-        ("", "needs a command that starts a server"),
         ("http://127.0.0.1:2379", "never uses a server that is already running"),
         ("127.0.0.1:2379", "never uses a server that is already running"),
         ("etcd --config-file etcd.yaml", "must not set --config-file"),

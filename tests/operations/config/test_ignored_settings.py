@@ -26,6 +26,7 @@ EXAMPLES = {
     "size": ("7M", "7M"),
     "gates": ("AllAlpha=true", "AllAlpha=true"),
     "initial-cluster-state": ("existing", "existing"),
+    "v2-deprecation": ("write-only-drop-data", "write-only-drop-data"),
     "compat-release": ("3.5", 3.5),
 }
 SERVED = sorted({name for name, flag in FLAGS.items() if flag.support is Support.SERVED} - {"config-file", "version"})
