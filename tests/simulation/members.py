@@ -8,6 +8,7 @@ from functools import partial
 from pathlib import Path
 
 from pyetcd.state.auth.store import ROOT
+from pyetcd.state.cluster.alarms import CORRUPT
 from pyetcd.state.cluster.membership import Membership
 from tests.datadriven import Command
 from tests.model import Put
@@ -333,7 +334,10 @@ class Members(World):
             return f"the entries after {member.applied_index}"
         if member.hub.slow_count or not all(watcher.call and watcher.is_watching for watcher in client.watchers):
             return "a watcher that is behind"
-        calls = (f"a {call.field} request from time {call.began}" for call in client.calls if call.field != "watch")
+        # The renewal of an expired lease waits for the revocation, which a CORRUPT alarm prevents.
+        is_corrupt = any(kind == CORRUPT for _, kind in self.history.rejections.alarms)
+        endless = ("watch", "keep_alive") if is_corrupt else ("watch",)
+        calls = (f"a {call.field} request from time {call.began}" for call in client.calls if call.field not in endless)
         return next(calls, "")
 
     def _check_node(self, node: Node) -> None:
