@@ -268,7 +268,7 @@ class Renewal(Call):
         if lease != response.ID:
             history.report(f"the renewal of lease {lease} got the response for lease {response.ID}")
         elif response.TTL:
-            history.leases.renewed(lease, response.TTL, began)
+            history.leases.renewed(lease, response.TTL, began, self.client.node.clock.time)
         else:
             history.leases.reported_missing(lease, began)
         if not self.unanswered:

@@ -43,7 +43,6 @@ This number does not limit the throughput, because a quorum's confirmation also 
 """
 MAX_QUEUED_RENEWALS: Final = (32 << 20) // 200
 """The number of renewals that may be queued on all streams together, which is 32 MiB at about 200 bytes each."""
-_FRESH_SECONDS: Final = 0.25
 _SHORT_QUEUE: Final = 16
 """A stream may always queue this many renewals, so that another client's backlog does not make the stream fail."""
 _RENEWALS_PER_ITERATION: Final = 512
@@ -379,26 +378,19 @@ class KeepAliveSession:
             result = self._started[0].result
             if result is None:
                 return
-            if self._is_follower() and self._is_stale(self._started[0]):
-                self._forward_again([each for each in self._started if self._is_stale(each)])
-                return
+            if isinstance(result, int) and result and self._is_follower():
+                # A result can wait behind another renewal. Renewing it again would delay the results behind it in turn.
+                head = self._started[0]
+                result -= int(self._member.now() - head.answered)
+                if result <= 0:
+                    head.result = None
+                    self._forward(head)
+                    return
             self._service.started_renewals -= 1
             renewal = self._started.popleft()
             if isinstance(result, int) and result:  # The client may count the TTL from this delayed response.
                 self._member.lessor.postpone_expiry(renewal.id, self._member.now())
             self._respond(renewal.response_prefix, result)
-
-    def _is_stale(self, renewal: _StartedRenewal) -> bool:
-        """Return whether a TTL has waited behind another renewal for so long that it would promise too much."""
-        result = renewal.result
-        return isinstance(result, int) and result > 0 and self._member.now() - renewal.answered > _FRESH_SECONDS
-
-    def _forward_again(self, renewals: list[_StartedRenewal]) -> None:
-        for renewal in renewals:
-            renewal.result = None
-        for renewal in renewals:
-            if self._started:  # A rejection ends the stream.
-                self._forward(renewal)
 
     def _respond(self, response_prefix: bytes, ttl: int | EtcdError) -> None:
         if isinstance(ttl, EtcdError):

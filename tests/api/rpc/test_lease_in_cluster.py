@@ -288,18 +288,17 @@ def test_queued_renewals_of_missing_leases_share_one_wait_for_a_quorum(monkeypat
     assert ttls(call) == [0] * 20 + [60]
 
 
-def test_follower_renews_again_if_a_result_has_waited_behind_another_renewal():
+def test_follower_subtracts_the_wait_behind_another_renewal_and_asks_again_if_no_time_is_left():
     node, held = follower_with_held_requests()
     renewed = Reply(200, rpc.LeaseKeepAliveResponse(TTL=60).SerializeToString())
     call = node.renew(1, 2, 3)
+    held.pop()(Reply(200, rpc.LeaseKeepAliveResponse(TTL=3).SerializeToString()))
     held.pop()(renewed)
-    held.pop()(renewed)
-    node.cluster.run(5)
+    node.cluster.run(5.5)
     held.pop()(Reply(404, b""))
-    assert ttls(call) == [0] and len(held) == 2
-    while held:
-        held.pop()(renewed)
-    assert ttls(call) == [0, 60, 60]
+    assert ttls(call) == [0, 55]
+    held.pop()(Reply(404, b""))
+    assert ttls(call) == [0, 55, 0] and not held
 
 
 def test_batch_that_waited_for_a_quorum_skips_a_lease_that_was_revoked_meanwhile():
