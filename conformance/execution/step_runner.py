@@ -22,7 +22,7 @@ from ..wire.client import MAX_RECORDED_BYTES, Call, call_unary, close_channel, c
 from ..wire.http_requests import fetch
 from ..wire.pending_watch_responses import join_events, next_response, read_events, settle
 from ..wire.snapshot_rpc import describe_snapshot
-from .watchers import BROADCAST, Watcher, Watchers, is_notification, watch_responses
+from .watchers import BROADCAST, TrackedWatcher, Watchers, is_notification, watch_responses
 
 CALL_SECONDS = 20.0
 EXPECT_SECONDS = 10.0
@@ -37,7 +37,7 @@ class StepResult:
     method: str
     actual: Outcome
     comparison: Comparison | None = None
-    watcher: Watcher | None = None  # for a difference on a watch stream
+    watcher: TrackedWatcher | None = None  # for a difference on a watch stream
 
 
 class StepRunner:

@@ -17,7 +17,7 @@ WatchMessage = TypeVar("WatchMessage", WatchRequest, WatchResponse)
 
 
 @dataclass(eq=False)
-class Watcher:
+class TrackedWatcher:
     """``request`` is the line of the case that created the watcher. ``cancel_reason`` is None while it is active."""
 
     request: str
@@ -37,9 +37,9 @@ class Watchers:
 
     def __init__(self, skips_after_cancel: bool) -> None:
         self._skips_after_cancel = skips_after_cancel
-        self._requested: deque[Watcher] = deque()
-        self._by_id: dict[int, Watcher] = {}
-        self._latest: Watcher | None = None
+        self._requested: deque[TrackedWatcher] = deque()
+        self._by_id: dict[int, TrackedWatcher] = {}
+        self._latest: TrackedWatcher | None = None
         self._has_progress_request = False
         self.begin_step(skips_periodic=False)
 
@@ -52,7 +52,7 @@ class Watchers:
         request = _decode(WatchRequest, body)
         self._has_progress_request |= request.HasField("progress_request")
         if request.HasField("create_request"):
-            self._latest = Watcher(line, request.create_request.progress_notify)
+            self._latest = TrackedWatcher(line, request.create_request.progress_notify)
             self._requested.append(self._latest)
 
     def receive(self, body: bytes) -> bool:
@@ -81,7 +81,7 @@ class Watchers:
                 self.differences = [Difference("progress", "a notification after its events", "one before them")]
         return True
 
-    def subject_of(self, outcome: Outcome, index: int) -> Watcher | None:
+    def subject_of(self, outcome: Outcome, index: int) -> TrackedWatcher | None:
         """Return the watcher that was canceled in ``outcome``, that got the response ``index``, or else the latest."""
         responses = watch_responses(outcome)
         telling = [each for each in responses if each.canceled] + responses[index : index + 1]

@@ -9,7 +9,7 @@ from ..case_format.compare import Difference, normalize_spaces
 from ..case_format.requests import WRITES
 from ..execution.runner import CaseResult
 from ..execution.step_runner import StepResult
-from ..execution.watchers import Watcher, watch_responses
+from ..execution.watchers import TrackedWatcher, watch_responses
 from ..terminal import pluralize
 
 INDEX = re.compile(r"^\[\d+\]\.|\[\d+\]")
@@ -28,7 +28,7 @@ def by_cause(results: list[CaseResult]) -> dict[str, Failures]:
     groups: defaultdict[str, Failures] = defaultdict(list)
     for result in results:
         rejection = ""
-        cancellations: dict[Watcher | None, str] = {}
+        cancellations: dict[TrackedWatcher | None, str] = {}
         for step in result.compared_steps:
             if step.comparison and not step.comparison.same:
                 if step.watcher and not cancellations.get(step.watcher):

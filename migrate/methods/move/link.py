@@ -30,7 +30,7 @@ ADVICE = "Check the URLs in --from and --to. To move other clusters, choose anot
 
 
 @dataclass
-class Side:
+class LinkedCluster:
     """One cluster of a move. ``problems`` has the reasons why it could not accept writes at the last poll."""
 
     name: str
@@ -63,11 +63,13 @@ class Link:
         self.engine: Engine | None = None
         self._origin: RemoteOrigin | None = None
 
-    def _side(self, options: MoveOptions, state_file: StateFile) -> Side:
+    def _side(self, options: MoveOptions, state_file: StateFile) -> LinkedCluster:
         client = ClusterClient(options.endpoints, options.access)
-        return Side(state_file.side, client, ActiveFence(options, client, state_file, self.errors, self.lock.shutdown))
+        return LinkedCluster(
+            state_file.side, client, ActiveFence(options, client, state_file, self.errors, self.lock.shutdown)
+        )
 
-    def identify(self, side: Side) -> ClusterIdentity:
+    def identify(self, side: LinkedCluster) -> ClusterIdentity:
         """From now on, verify that requests to this side reach the cluster that the state file describes."""
         name = "cluster" if side is self.source else "target"
         return ClusterIdentity(side.client, self.state_file, name, partial(self._recognize, side), lambda: ADVICE)
@@ -78,7 +80,7 @@ class Link:
         assert isinstance(identity, ClusterIdentity)
         identity.check_endpoints()
 
-    def _recognize(self, side: Side, cluster: ClusterClient) -> bool | None:
+    def _recognize(self, side: LinkedCluster, cluster: ClusterClient) -> bool | None:
         """Recognize a cluster whose saved keys have all changed since then."""
         if side is self.standby:
             return has_only_sent_writes(self.state_file, cluster)
@@ -88,11 +90,11 @@ class Link:
         return None
 
     @property
-    def primary(self) -> Side:
+    def primary(self) -> LinkedCluster:
         return self.target if self.state_file.state in PRIMARY_STATES else self.source
 
     @property
-    def standby(self) -> Side:
+    def standby(self) -> LinkedCluster:
         return self.source if self.state_file.state in PRIMARY_STATES else self.target
 
     def open_origin(self) -> RemoteOrigin:

@@ -12,7 +12,7 @@ from pyetcd.remote_cluster.snapshot import download_snapshot
 
 from ...compare.clusters import AuthState, compare_auth_states, read_auth
 from ...fencing.fences import ROOT
-from .link import Link, Side
+from .link import Link, LinkedCluster
 from .options import SnapshotReader
 
 Digests = dict[str, str]
@@ -71,7 +71,7 @@ class SecurityComparison:
                 result["differences"] += self._find_password_changes(list(zip(sides, states, strict=True)))
         return {**result, "equal": not result["differences"]}
 
-    def _find_password_changes(self, sides: list[tuple[Side, AuthState]]) -> list[str]:
+    def _find_password_changes(self, sides: list[tuple[LinkedCluster, AuthState]]) -> list[str]:
         record = dict(self._link.state_file.get("passwords", {}))
         one_sided = record["one_sided"] = dict(record.get("one_sided", {}))
         current: list[Digests] = []
@@ -90,7 +90,7 @@ class SecurityComparison:
             if user in source and user in target and source[user] != target[user]
         ]
 
-    def _download_digests(self, side: Side) -> dict[str, Any]:
+    def _download_digests(self, side: LinkedCluster) -> dict[str, Any]:
         snapshot = self._link.state_file.state_dir / "auth.db"
         try:
             download_snapshot(side.client, snapshot, Progress(self._link.options.max_rate))
