@@ -24,7 +24,9 @@ REMEDY = (
 
 def disputed_learners(own: Membership, lists: Iterable[Iterable[MemberInfo]]) -> set[int]:
     """Return the learners of ``own`` that are voters in a peer's member list."""
-    return {each.id for listed in lists for each in listed if not each.is_learner} & set(own.conf_state().learners)
+    # Until a joining etcd has caught up, it lists everyone in --initial-cluster as a voter without client URLs.
+    voters = {each.id for listed in lists for each in listed if each.client_urls and not each.is_learner}
+    return voters & set(own.conf_state().learners)
 
 
 def describe_dispute(ids: Iterable[int]) -> str:

@@ -1,0 +1,16 @@
+"""Which member lists of peers count as evidence against a member's own voters."""
+
+from unittest.mock import Mock
+
+from pyetcd.server.voters.disagreement import disputed_learners
+from pyetcd.state.cluster.membership import MemberInfo
+
+
+def test_learner_is_disputed_only_if_a_peer_lists_it_as_a_voter_that_has_started():
+    own = Mock(**{"conf_state.return_value.learners": (2, 3, 4)})
+    rows = (
+        b'{"id":2,"peerURLs":["http://127.0.0.1:2"],"name":"joining"}',
+        b'{"id":3,"peerURLs":["http://127.0.0.1:3"],"clientURLs":["http://127.0.0.1:5"]}',
+        b'{"id":4,"peerURLs":["http://127.0.0.1:4"],"clientURLs":["http://127.0.0.1:6"],"isLearner":true}',
+    )
+    assert disputed_learners(own, [map(MemberInfo.from_json, rows)]) == {3}
