@@ -69,10 +69,10 @@ class PeerRequests:
     async def member_lists(self) -> dict[int, list[MemberInfo]]:
         """Return the member list of each peer that responds."""
         others = [id for id in self._member.membership.members if id != self._member.id]
-        lists = await gather(self._fetch_members(member) for member in others)
+        lists = await gather(self.fetch_members(member) for member in others)
         return {id: listed for id, listed in zip(others, lists, strict=True) if listed}
 
-    async def _fetch_members(self, member: int) -> list[MemberInfo]:
+    async def fetch_members(self, member: int) -> list[MemberInfo]:
         try:
             asking = self.request(member, "GET", "/members")
             response = await with_timeout(self._dialer.reactor, self._member.limits.request_timeout, asking)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import AsyncIterator, Iterable
 from typing import TYPE_CHECKING
 
 from pyetcd.errors import ConfigError
@@ -34,6 +34,19 @@ def describe_dispute(ids: Iterable[int]) -> str:
         f"the members disagree about the voters: this member lists {format_ids(ids)} as learners, but a peer or a "
         f"Raft snapshot lists them as voters. {REMEDY}"
     )
+
+
+async def unless_disputed(
+    member: Member, peers: PeerRequests, to: int, pieces: AsyncIterator[bytes]
+) -> AsyncIterator[bytes]:
+    """Yield a snapshot for the peer ``to``, unless it would replace that peer's evidence against an only voter."""
+    own = member.membership
+    has_started = to in own.members and bool(own.members[to].client_urls)
+    needs_check = has_started and own.conf_state().voters == (member.id,)
+    if needs_check and (disputed := disputed_learners(own, [await peers.fetch_members(to)])):
+        raise ConnectionAbortedError(describe_dispute(disputed))
+    async for piece in pieces:
+        yield piece
 
 
 async def watch_voters(member: Member, peers: PeerRequests, directory: str) -> None:
