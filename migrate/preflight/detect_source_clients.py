@@ -178,7 +178,7 @@ class RenewalDetector:
     def __init__(self) -> None:
         self.renewed: set[int] = set()
         self.undecided: dict[int, int] = {}  # The granted TTLs of the leases whose renewal is not due yet.
-        self._latest_expiry: dict[int, float] = {}
+        self._latest_expiry: dict[tuple[int, int], float] = {}  # By lease ID and Raft term.
 
     def add(self, leases: Iterable[rpc.LeaseTimeToLiveResponse], requested: float, received: float) -> None:
         """Record the remaining TTLs of ``leases``.
@@ -189,8 +189,10 @@ class RenewalDetector:
         self.undecided = {}
         for lease in leases:
             latest = received + lease.TTL + 1  # etcd rounds the remaining TTL down.
-            latest = self._latest_expiry[lease.ID] = min(latest, self._latest_expiry.get(lease.ID, latest))
-            if requested + lease.TTL > latest:
+            key = lease.ID, lease.header.raft_term  # A new leader extends every lease.
+            latest = self._latest_expiry[key] = min(latest, self._latest_expiry.get(key, latest))
+            # The TTL is also 0 for up to a second after the expiry, and no renewal raises it above the granted TTL.
+            if 0 < lease.TTL <= lease.grantedTTL and requested + lease.TTL > latest:
                 self.renewed.add(lease.ID)
             elif lease.ID not in self.renewed and lease.grantedTTL - lease.TTL <= _interval(lease.grantedTTL) + 1:
                 self.undecided[lease.ID] = lease.grantedTTL

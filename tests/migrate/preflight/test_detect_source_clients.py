@@ -71,6 +71,8 @@ def test_client_detection_ignores_request_metrics_if_the_source_is_behind_a_prox
         (2, [1, 1, 1], True, False),
         (15, [9, 8, 7], False, False),
         (60, [50, 49, 48], False, True),
+        (4, [1, 0, 0], False, False),
+        (15, [9, 8, 9_223_372_036], False, True),
     ],
 )
 def test_lease_counts_as_renewed_only_if_its_expiry_time_changes(
@@ -80,6 +82,13 @@ def test_lease_counts_as_renewed_only_if_its_expiry_time_changes(
     for step, ttl in enumerate(remaining):
         detector.add([rpc.LeaseTimeToLiveResponse(ID=1, grantedTTL=granted, TTL=ttl)], step * 1.01, step * 1.01 + 0.01)
     assert (1 in detector.renewed, 1 in detector.undecided) == (renewed, undecided)
+
+
+def test_lease_that_a_new_leader_extends_does_not_count_as_renewed():
+    detector = RenewalDetector()
+    for now, (term, ttl) in enumerate([(2, 5), (3, 15), (3, 14)]):
+        detector.add([rpc.LeaseTimeToLiveResponse(header={"raft_term": term}, ID=1, grantedTTL=15, TTL=ttl)], now, now)
+    assert not detector.renewed
 
 
 @pytest.mark.parametrize(
