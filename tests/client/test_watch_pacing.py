@@ -7,18 +7,33 @@ import pytest
 from pyetcd.client.aio import watch_pacing
 
 
-@pytest.mark.asyncio
-@pytest.mark.parametrize(("busy", "backlog", "sleeps"), [(0, 1000, 0), (0.006, 0, 1), (0.006, 3, 4), (0.006, 1000, 7)])
-async def test_busy_consumer_pauses_until_the_stream_is_quiet_or_its_time_is_up(monkeypatch, busy, backlog, sleeps):
-    slept = []
-    pacer = watch_pacing.WatchPacer(lambda: sum(slept))
+async def polls_in_two_responses(monkeypatch, busy, arrivals, *, is_own=False):
+    """Each poll takes 1.1 ms, and receives the next number of responses in ``arrivals``."""
+    polls, arrivals = [], iter(arrivals)
+    pacer = watch_pacing.WatchPacer(lambda: sum(polls))
 
-    async def sleep(seconds):
-        slept.append(seconds)
-        pacer.received = min(pacer.received + 1, backlog)
+    async def sleep(_):
+        polls.append(0.0011)
+        pacer.received += next(arrivals, 0)
 
     monkeypatch.setattr(watch_pacing, "asyncio", SimpleNamespace(sleep=sleep))
-    slept.append(1)
+    polls.append(1)
     for _ in range(2):
-        await pacer.pause_if_due(busy)
-    assert len(slept) - 1 == sleeps
+        await pacer.pause_if_due(busy, lambda: pacer.received * is_own)
+    return len(polls) - 1
+
+
+@pytest.mark.asyncio
+@pytest.mark.parametrize(("busy", "backlog", "polls"), [(0, 99, 0), (0.006, 0, 4), (0.006, 3, 6), (60, 99, 20)])
+async def test_busy_consumer_pauses_until_the_stream_is_quiet_or_its_time_is_up(monkeypatch, busy, backlog, polls):
+    assert await polls_in_two_responses(monkeypatch, busy, [1] * backlog) == polls
+
+
+@pytest.mark.asyncio
+async def test_pause_continues_if_other_consumers_delay_the_first_responses(monkeypatch):
+    assert await polls_in_two_responses(monkeypatch, 0.006, [0, 0, 0, *[1] * 99]) == 20
+
+
+@pytest.mark.asyncio
+async def test_consumer_whose_own_backlog_grows_quickly_pauses_after_each_response(monkeypatch):
+    assert await polls_in_two_responses(monkeypatch, 0.006, [1] * 99, is_own=True) == 40

@@ -195,7 +195,8 @@ class AsyncWatch(AsyncResource):
         before they were delivered.
         """
         await self
-        await asyncio.sleep(0)  # One response can have a thousand changes, and other tasks must run between them.
+        if self._watching.is_within_response:  # It can have a thousand changes, and other tasks must run between them.
+            await asyncio.sleep(0)
         change = await self._watching.next()
         if change is None:
             raise StopAsyncIteration

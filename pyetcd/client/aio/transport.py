@@ -73,7 +73,7 @@ class PacedQueue(AsyncQueue):
         self._returned_at = inf
 
     async def get(self, seconds: float) -> bytes | None:
-        await self._pacer.pause_if_due(self._pacer.now() - self._returned_at)
+        await self._pacer.pause_if_due(self._pacer.now() - self._returned_at, self._queue.qsize)
         message = await super().get(seconds)
         self._returned_at = self._pacer.now()
         return message

@@ -12,8 +12,10 @@ from collections.abc import Callable
 
 BUSY_SECONDS = 0.0003  # A consumer that needs less for a response is about as fast as the stream.
 WORK_SECONDS = 0.04  # between two pauses
-QUIET_SECONDS = 0.003  # A pause ends when the streams have delivered nothing for this long.
-MAX_PAUSE_SECONDS = 0.5
+POLL_SECONDS = 0.001
+QUIET_POLLS = 3  # A pause ends when the streams have delivered nothing for this many polls.
+MAX_PAUSE_SECONDS = 0.02  # A longer pause could exceed the timeout of a consumer that has changes to read.
+BURST_SECONDS = 0.06  # A consumer that receives this much work during a pause also pauses after its next response.
 
 
 class WatchPacer:
@@ -24,13 +26,16 @@ class WatchPacer:
         self.now = now
         self._resumed_at = now()
 
-    async def pause_if_due(self, busy_seconds: float) -> None:
-        """Pause a consumer that has spent ``busy_seconds`` on a response, for at most a third of its time."""
-        started = self.now()
-        if busy_seconds < BUSY_SECONDS or started - self._resumed_at < WORK_SECONDS:
+    async def pause_if_due(self, busy_seconds: float, backlog: Callable[[], int]) -> None:
+        """Pause a consumer that has spent ``busy_seconds`` on a response. ``backlog`` counts its unread responses."""
+        if busy_seconds < BUSY_SECONDS or self.now() - self._resumed_at < WORK_SECONDS:
             return
-        end, seen = started + min(max(busy_seconds, WORK_SECONDS) / 2, MAX_PAUSE_SECONDS), -1
-        while seen != self.received and self.now() < end:
+        before, quiet_polls = backlog(), 0
+        await asyncio.sleep(POLL_SECONDS)  # Other busy consumers finish their responses, and pause too.
+        end = self.now() + MAX_PAUSE_SECONDS
+        while quiet_polls < QUIET_POLLS and self.now() < end:
             seen = self.received
-            await asyncio.sleep(QUIET_SECONDS)
-        self._resumed_at = self.now()
+            await asyncio.sleep(POLL_SECONDS)
+            quiet_polls = quiet_polls + 1 if seen == self.received else 0
+        if (backlog() - before) * busy_seconds < BURST_SECONDS:
+            self._resumed_at = self.now()

@@ -78,6 +78,10 @@ class ResumingWatch:
         if stream is not None and not self._session.is_inherited:
             stream.cancel()
 
+    @property
+    def is_within_response(self) -> bool:
+        return bool(self._unread)
+
     async def next(self, timeout: float | None = None) -> Change | None:
         """Wait for the next change and return it. Return None if the watch was closed.
 
