@@ -47,6 +47,10 @@ def current_callers() -> list[Caller]:
     return [caller, *_waiting_tasks(caller)]
 
 
+def running_callers() -> list[Caller]:
+    return [*map(ThreadCaller, threading.enumerate()), *(asyncio.all_tasks() if running_task() else ())]
+
+
 def has_returned(task: Caller, lock: object) -> bool:
     """Return whether the result of a finished task is ``lock``, or has it as an item or an attribute."""
     result = getattr(task, "_result", None)  # ``result()`` would keep asyncio from logging the task's exception.
@@ -80,7 +84,8 @@ class TracksCallers:
                 elif name == "release" and blocks:
                     blocks += [each for each in _RELEASED_BLOCKS.get() if each.state in BLOCK_IS_OPEN]
                     _RELEASED_BLOCKS.set(tuple(set(blocks)))
-                if name == "release" and self._locking.ownership.lost and self._locking.ownership.current:
+                ownership = self._locking.ownership
+                if name == "release" and ownership.current and (ownership.lost or ownership.possible_workers):
                     self = copy.copy(self)
                     self._looked_up_by = (caller,)
             return object.__getattribute__(self, name)
@@ -105,7 +110,7 @@ class TracksCallers:
             acquisition.follows = _RELEASED_BLOCKS.get() if running_task() else ownership.blocks
         acquisition.looked_up_by = self._looked_up_by
         ownership.apply(acquisition, action)
-        self._locking.claimed(acquisition)
+        self._locking.claimed(acquisition, running_callers)
         return acquisition
 
 

@@ -352,3 +352,39 @@ def test_all_threads_see_an_acquisition_that_starts_before_the_client_notices_th
     assert lock.acquire()
     with ThreadPoolExecutor(1) as monitor:
         assert monitor.submit(lock.locked).result()
+
+
+@pytest.mark.usefixtures("frequent_renewals")
+def test_worker_thread_cannot_release_what_its_dispatcher_acquired_after_noticing_the_loss(server):
+    client = server.client(timeout=TIMEOUT)
+    lock = client.lock("job", ttl=3600, wait=TIMEOUT)
+    with ThreadPoolExecutor(1) as worker:
+        assert lock.acquire() and worker.submit(lock.locked).result()
+        client.delete_prefix("job/")
+        assert lock.lost.wait(TIMEOUT) and lock.acquire()
+        with pytest.raises(LeaseLost, match="was not released"):
+            worker.submit(lambda: lock.release()).result()
+        assert lock.locked()
+        worker.submit(lambda: lock.release()).result()
+    assert client.count("job/") == 0
+
+
+@pytest.mark.asyncio
+@pytest.mark.usefixtures("frequent_renewals")
+async def test_only_the_new_worker_task_releases_a_lock_that_was_acquired_again(client, new_lock):
+    async def work(until):
+        await until
+        await lock.release()
+
+    lock, finished = new_lock(), asyncio.Event()
+    assert await lock.acquire()
+    old_worker = asyncio.create_task(work(finished.wait()))
+    await client.delete_prefix("job/")
+    await lock.lost.wait()
+    assert await lock.acquire(timeout=TIMEOUT)
+    await asyncio.create_task(work(asyncio.sleep(0)))
+    assert await lock.acquire(timeout=TIMEOUT)
+    finished.set()
+    with pytest.raises(LeaseLost, match="was not released"):
+        await old_worker
+    await lock.release()

@@ -86,6 +86,8 @@ class Ownership:
         self.current: Acquisition | None = None
         self.blocks: tuple[Acquisition, ...] = ()
         self.lost: tuple[Acquisition, ...] = ()  # until their users release them or acquire the lock again
+        self.possible_workers: set[Caller] = set()  # These callers may still release a replaced acquisition.
+        self._missing_releases = 0
         self._guard = guard
 
     def apply(self, acquisition: Acquisition, action: Action) -> bool:
@@ -114,6 +116,22 @@ class Ownership:
                 if each is not None and each.user == caller:
                     return None if each is current else each
         return lost[0] if lost and if_unknown else None
+
+    def replace_lost(self, lost: Acquisition, running: Collection[Caller]) -> None:
+        """End a lost acquisition that nobody has released. Its user may have handed it to any ``running`` caller."""
+        with self._guard:
+            self.possible_workers = {each for each in running if each != lost.user}
+            self._missing_releases += 1
+            self.apply(lost, Action.CLOSE)
+
+    def take_late_release(self, caller: Caller) -> bool:
+        """Count the release by ``caller`` for a replaced acquisition, and return True, if it may be meant for one."""
+        with self._guard:
+            if caller not in self.possible_workers or (self.current and self.current.user == caller):
+                return False
+            self._missing_releases -= 1
+            self.possible_workers = self.possible_workers - {caller} if self._missing_releases else set()
+            return True
 
     def blocks_of(self, caller: Caller) -> list[Acquisition]:
         return [each for each in self.blocks if each.callers[0] == caller]

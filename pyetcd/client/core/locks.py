@@ -44,6 +44,10 @@ class LocalMutex(Protocol):
 
 E = TypeVar("E", bound=Event)
 LOST_BEFORE_RELEASE = "the lock was lost before it was released"
+LATE_RELEASE = (
+    "the lock was lost, and another thread or task has acquired it again. That acquisition was not released. To "
+    "release it, call `close`"
+)
 NEVER_TAKEN = (
     "the lock was never taken through this object. Call `acquire` first, or use a `with` or `async with` statement"
 )
@@ -128,13 +132,13 @@ class ReusableLock(Generic[E]):
             return None
         return self.ownership.lost_by([*callers, *self._callers()], if_unknown=if_unknown)
 
-    def claimed(self, acquisition: Acquisition) -> None:
+    def claimed(self, acquisition: Acquisition, running: Callable[[], Sequence[Caller]]) -> None:
         """Let a new acquisition replace the ones that its user has lost."""
         for each in self.ownership.lost:
             if each is acquisition or each.is_handed_over:
                 continue
             if each.user == acquisition.user or (each.callers[0].done() and each.user in acquisition.callers):
-                self.ownership.apply(each, Action.CLOSE)
+                self.ownership.replace_lost(each, running())
         if acquisition.lost.is_set():
             self._end_if_lost()
 
@@ -223,6 +227,10 @@ class ReusableLock(Generic[E]):
         """Release the lock. Raises NotHeld if it is not held, or LeaseLost if it was already lost."""
         self._space.session.check_not_forked()
         current = self.ownership.current
+        if self.ownership.possible_workers and not self.lost_acquisition(callers):
+            caller = (callers or self._callers())[0]
+            if self.ownership.take_late_release(caller):
+                raise LeaseLost(LATE_RELEASE if current else LOST_BEFORE_RELEASE)
         if current is not None and not self.lost_acquisition(callers):
             was_held = current.candidate.holds_lock
             if await self._end(current, Action.RELEASE):
