@@ -10,6 +10,7 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
+from pyetcd.installation import install_command
 from pyetcd.remote_cluster.recent_errors import ErrorTracker
 
 from ..errors import BackupError
@@ -167,7 +168,9 @@ def _bucket(url: str, local: SpoolDirectory, notify: Callable[[str], object]) ->
     if not url.startswith(SCHEMES) or not re.fullmatch(r"[\w.-]+", url.partition("://")[2].partition("/")[0], re.ASCII):
         raise BackupError(f"unsupported archive location {url}: expected {LOCATIONS}")
     if find_spec("obstore") is None:
-        raise BackupError(f"cannot open {url}: object storage requires the obstore package. Run 'pip install obstore'")
+        raise BackupError(
+            f"cannot open {url}: object storage requires the obstore package. Run `{install_command()} obstore`"
+        )
     from .bucket.bucket import BucketStorage
 
     return BucketStorage(url, local, notify)

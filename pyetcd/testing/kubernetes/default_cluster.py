@@ -21,6 +21,7 @@ from urllib.parse import urlsplit
 from pyetcd_entry.cluster_isolation import GENERATED_CLIENTS, OVERRIDES, private_directory, set_kubeconfig
 
 from pyetcd.go_compat.yaml import parse_yaml
+from pyetcd.installation import install_command
 
 _HOME_CONFIG = "~/.kube/config"
 _POD_TOKEN = "/var/run/secrets/kubernetes.io/serviceaccount/token"
@@ -183,7 +184,7 @@ def check_kopf_login() -> None:
     if os.path.exists(_POD_TOKEN) and find_spec("kopf") and not any(map(find_spec, libraries)):
         raise ValueError(
             f"kopf would connect to this Pod's cluster with {_POD_TOKEN}, because no Kubernetes client library is "
-            "installed. Run 'pip install kubernetes', or set automountServiceAccountToken to false"
+            f"installed. Run `{install_command()} kubernetes`, or set automountServiceAccountToken to false"
         )
 
 

@@ -24,7 +24,7 @@ def test_kopf_without_a_client_library_is_refused_in_a_pod(monkeypatch):
     monkeypatch.setattr(default_cluster, "_POD_TOKEN", __file__)
     default_cluster.check_kopf_login()
     monkeypatch.setattr(default_cluster, "find_spec", "kopf".__eq__)
-    with pytest.raises(ValueError, match="pip install kubernetes"):
+    with pytest.raises(ValueError, match=r"pip install .*kubernetes"):
         default_cluster.check_kopf_login()
 
 
