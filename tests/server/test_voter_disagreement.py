@@ -1,8 +1,10 @@
 """Which member lists of peers count as evidence against a member's own voters."""
 
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
-from pyetcd.server.voters.disagreement import disputed_learners
+import pytest
+
+from pyetcd.server.voters.disagreement import disputed_learners, unless_disputed
 from pyetcd.state.cluster.membership import MemberInfo
 
 
@@ -14,3 +16,11 @@ def test_learner_is_disputed_only_if_a_peer_lists_it_as_a_voter_that_has_started
         b'{"id":4,"peerURLs":["http://127.0.0.1:4"],"clientURLs":["http://127.0.0.1:6"],"isLearner":true}',
     )
     assert disputed_learners(own, [map(MemberInfo.from_json, rows)]) == {3}
+
+
+@pytest.mark.asyncio
+async def test_only_voter_sends_no_snapshot_to_a_peer_that_does_not_return_its_members():
+    own = Mock(members={2: Mock()}, **{"conf_state.return_value.voters": (1,)})
+    peers = Mock(fetch_members=AsyncMock(return_value=[]))
+    with pytest.raises(ConnectionAbortedError, match="did not return its member list"):
+        await anext(unless_disputed(Mock(id=1, membership=own), peers, 2, Mock()))

@@ -42,9 +42,11 @@ async def unless_disputed(
     """Yield a snapshot for the peer ``to``, unless it would replace that peer's evidence against an only voter."""
     own = member.membership
     has_started = to in own.members and bool(own.members[to].client_urls)
-    needs_check = has_started and own.conf_state().voters == (member.id,)
-    if needs_check and (disputed := disputed_learners(own, [await peers.fetch_members(to)])):
-        raise ConnectionAbortedError(describe_dispute(disputed))
+    if has_started and own.conf_state().voters == (member.id,):
+        if not (listed := await peers.fetch_members(to)):
+            raise ConnectionAbortedError(f"member {to:x} did not return its member list. The snapshot will be retried")
+        if disputed := disputed_learners(own, [listed]):
+            raise ConnectionAbortedError(describe_dispute(disputed))
     async for piece in pieces:
         yield piece
 
