@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import os
 import shutil
+import signal
 import time
 
 from pyetcd.pb import rpc_pb2 as rpc
@@ -121,13 +123,19 @@ class FaultSteps:
 
     def start_bystander(self) -> None:
         """Start a diverged copy of the source, which has the same cluster ID and a lower or higher revision."""
-        member = self.env.source.members[0]
+        member, *peers = self.env.source.members
         copy = Server(member.command, self.env.folder / "bystander", [*member.flags, "--force-new-cluster"])
         self.env.cleanup.callback(copy.kill)
         member.kill()
         shutil.copytree(member.data_dir, copy.data_dir)
+        for each in peers:  # etcd connects to its former peers while it replays its log, and their messages crash it.
+            os.kill(each.pid, signal.SIGSTOP)
+        try:
+            copy.start()
+        finally:
+            for each in peers:
+                os.kill(each.pid, signal.SIGCONT)
         member.start()
-        copy.start()
         self._bystander = copy.endpoint
         root = self.env.cleanup.enter_context(Session(copy.endpoint, "root", PASSWORD))
         eventually("the bystander", root.revision)
