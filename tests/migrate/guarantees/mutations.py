@@ -62,11 +62,16 @@ def _has_foreign_burst(plan: Any) -> bool:
     return "foreign_burst" in plan.steps and not plan.prefix and "lose_source" not in plan.steps
 
 
+def _moves_aged_leases(plan: Any) -> bool:
+    """TTLs are rounded, so a missing renewal shows only if the engine's last renewal is several seconds old."""
+    return plan.method == "move" and "outlast_short_lease" in plan.undisturbed_steps
+
+
 MUTATIONS = {
     "no-handover-compaction": Mutation(DESTINATION, "compact", _skip, _has_foreign_burst, "hand_over"),
     "compaction-off-by-one": Mutation(DESTINATION, "compact", _compact_one_less, _has_foreign_burst, "hand_over"),
     "no-revocation": Mutation(LEASES, "_revoke", _skip, _replicates_exactly("revoke_lease")),
-    "no-renewal-at-handover": Mutation(LEASES, "short_leases", _skip, lambda plan: plan.method == "move", "hand_over"),
+    "no-renewal-at-handover": Mutation(LEASES, "short_leases", _skip, _moves_aged_leases, "hand_over"),
     "rollback-does-not-drain": Mutation(
         "pyetcd.migrate.switch.procedure:Switch",
         "drain",
