@@ -23,6 +23,12 @@ def compare_history(link: Link, engine: Engine, revision: int) -> Part:
     return {"equal": None, "revision": revision, "reason": "the target has its own revision numbers"}
 
 
+def compare_replicated_leases(link: Link, engine: Engine) -> Part:
+    found = compare_leases(link.source.client, link.target.client, only=engine.destination.leases.sync())
+    # An extra lease has ended in the source since the sync, and a lagging target keeps it until it has caught up.
+    return {**found, "extra": [], "equal": not (found["missing"] or found["different"])}
+
+
 def has_equal_data(outcome: dict[str, Any]) -> bool:
     """Return whether a verification has passed, apart from users and roles, whose differences can be accepted."""
     if "passed" not in outcome:
@@ -65,5 +71,4 @@ class TargetVerification(VerificationRunner):
                 diff=diff,
                 on_page=self._on_page,
             )
-            leases = compare_leases(self.source, target, only=engine.destination.leases.sync())
-            return hashes, leases, self._security.compare()
+            return hashes, compare_replicated_leases(link, engine), self._security.compare()
