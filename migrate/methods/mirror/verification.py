@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from typing import Any
 
 from pyetcd.remote_cluster.auth import NO_USERS
@@ -15,6 +16,8 @@ from ...compare.verify import Part, VerificationRunner
 from ...state.state_file import StateFile
 from .replication.auth_sync import AuthSync
 from .replication.lease_sync import LeaseSync
+
+CATCH_UP_SECONDS = 10.0
 
 
 class Verification(VerificationRunner):
@@ -36,8 +39,16 @@ class Verification(VerificationRunner):
 
     def _read_lease_ids(self) -> tuple[Items, Items]:
         if self.source.has_quorum:  # only a leader knows the remaining TTLs
-            self.leases.refresh()
+            alive = self.leases.refresh()
+            if not self.source.is_kine and self.member.leases().keys() - alive.keys():
+                self._wait_for_deletions()
         return dict.fromkeys(self.leases.source_ids()), dict.fromkeys(self.member.leases())
+
+    def _wait_for_deletions(self) -> None:
+        """The mirror keeps an ended lease until the deletion of its keys has arrived."""
+        revision, deadline = self.source.revision(), time.monotonic() + CATCH_UP_SECONDS
+        while self.member.revision < revision and time.monotonic() < deadline:
+            time.sleep(0.05)
 
     def _compare_auth(self) -> dict[str, Any]:
         """Compare the source cluster's users and roles with their copies on the pyetcd member.
