@@ -23,6 +23,7 @@ from ..terminal import pluralize, terminal
 from ..wire.client import Credentials, connect, describe_error
 from ..wire.probe_endpoint import ONLY_KUBERNETES, CannotTest, serves_only_kubernetes
 from .history import Operation, WatchHistory, transaction_keys
+from .ignored_versions import without_versions
 from .kubernetes_workload import KubernetesClient, kubernetes_watchers
 from .linearizability import find_violation
 from .paging import PagingClient
@@ -235,7 +236,8 @@ def find_violations(run: Run) -> dict[str, list[str]]:
 def store_violations(run: Run) -> dict[str, list[str]]:
     if impossible := find_log_inconsistency(run.log, {}, versions=not run.kubernetes):
         return {"log": [impossible]}
-    message = find_violation(run.history, run.log)
+    history, log = without_versions(run.history, run.log) if run.kubernetes else (run.history, run.log)
+    message = find_violation(history, log)
     return {"linearizable": [message]} if message else {}
 
 
