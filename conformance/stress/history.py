@@ -114,6 +114,7 @@ class WatchHistory:
     resumed: int = 0  # how often the watch was canceled and resumed at the next revision
     complete: bool = False  # a progress response confirmed all events up to the last revision
     misrouted: int = 0  # the number of events that arrived with another watch ID
+    created_at: list[int] = field(default_factory=list)  # the number of responses at each creation on the server
 
     def matches(self, event: ObservedEvent) -> bool:
         inside = (

@@ -89,6 +89,7 @@ def _check_content(
     A failure is added to ``violations`` under the name of its guarantee: "filtered", "reliable", "prev_kv" or
     "is_create".
     """
+    excused = _sent_before_options(watch)
     for event in events:
         if not watch.matches(event):
             violations.setdefault("filtered", f"{event} was delivered but not requested")
@@ -96,7 +97,7 @@ def _check_content(
         if expected is None or expected.deleted != event.deleted or expected.pair != event.pair:
             violations.setdefault("reliable", f"{event} does not match the store's history")
             continue
-        forgotten = event.prev_kv is None and event.revision <= compacted
+        forgotten = event.prev_kv is None and (event.revision <= compacted or event.revision in excused)
         previous = expected.prev_kv if watch.prev_kv else None
         if event.prev_kv != previous and not forgotten:
             violations.setdefault("prev_kv", f"{event} has prev_kv {event.prev_kv} instead of {previous}")
@@ -104,6 +105,18 @@ def _check_content(
             violations.setdefault(
                 "is_create", f"{event} has a create revision that marks a new key as updated, or an updated key as new"
             )
+
+
+def _sent_before_options(watch: WatchHistory) -> set[int]:
+    """Return the revisions of one first response without ``prev_kv``.
+
+    etcd starts a watcher before it stores that option. This race is rare, so a second such response is a violation.
+    """
+    for events in (watch.responses[at].events for at in watch.created_at if at < len(watch.responses)):
+        replaces = any(each.pair is None or each.pair.create != each.pair.mod for each in events)
+        if replaces and not any(each.prev_kv for each in events):
+            return {each.revision for each in events}
+    return set()
 
 
 def _check_gaps(

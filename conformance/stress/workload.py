@@ -332,6 +332,7 @@ class Watcher:
     def _record_response(self, response: rpc_pb2.WatchResponse) -> bool:
         """Record a response. Return True if it is a progress response."""
         if response.created:
+            self.watch.created_at.append(len(self.watch.responses))
             return False
         events = tuple(to_observed_event(event) for event in response.events)
         self.watch.responses.append(ObservedResponse(response.header.revision, events))
