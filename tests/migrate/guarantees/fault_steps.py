@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import os
 import shutil
-import signal
 import time
 
 from pyetcd.pb import rpc_pb2 as rpc
+from tests.histories.cluster import paused
 from tests.migrate.cluster_contents import capture_contents, write_sample_data
 from tests.migrate.guarantees import history as h
 from tests.migrate.guarantees.application import CONSTANT_KEYS, LOCK_PREFIX, PREFIX, SHORT_TTL, key_range
@@ -128,13 +127,9 @@ class FaultSteps:
         self.env.cleanup.callback(copy.kill)
         member.kill()
         shutil.copytree(member.data_dir, copy.data_dir)
-        for each in peers:  # etcd connects to its former peers while it replays its log, and their messages crash it.
-            os.kill(each.pid, signal.SIGSTOP)
-        try:
+        # etcd connects to its former peers while it replays its log, and their messages crash it.
+        with paused([each.pid for each in peers]):
             copy.start()
-        finally:
-            for each in peers:
-                os.kill(each.pid, signal.SIGCONT)
         member.start()
         self._bystander = copy.endpoint
         root = self.env.cleanup.enter_context(Session(copy.endpoint, "root", PASSWORD))
