@@ -72,14 +72,15 @@ class PeerRequests:
         lists = await gather(self.fetch_members(member) for member in others)
         return {id: listed for id, listed in zip(others, lists, strict=True) if listed}
 
-    async def fetch_members(self, member: int) -> list[MemberInfo]:
+    async def fetch_members(self, member: int) -> list[MemberInfo] | None:
+        """Return a peer's member list, which can be empty while the peer joins, or None if the request fails."""
         try:
             asking = self.request(member, "GET", "/members")
             response = await with_timeout(self._dialer.reactor, self._member.limits.request_timeout, asking)
             cluster_id, members = parse_members(response)
         except REQUEST_ERRORS:
-            return []
-        return members if cluster_id == self._member.cluster_id else []
+            return None
+        return members if cluster_id == self._member.cluster_id else None
 
     async def _request_versions(self, on_response: OnVersions) -> None:
         others = [id for id in self._member.membership.members if id != self._member.id]

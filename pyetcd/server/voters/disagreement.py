@@ -41,9 +41,9 @@ async def unless_disputed(
 ) -> AsyncIterator[bytes]:
     """Yield a snapshot for the peer ``to``, unless it would replace that peer's evidence against an only voter."""
     own = member.membership
-    has_started = to in own.members and bool(own.members[to].client_urls)
-    if has_started and own.conf_state().voters == (member.id,):
-        if not (listed := await peers.fetch_members(to)):
+    # A peer without client URLs may still have data, because imports from etcd 3.5.1 to 3.5.19 could lose those URLs.
+    if own.conf_state().voters == (member.id,):
+        if (listed := await peers.fetch_members(to)) is None:
             raise ConnectionAbortedError(f"member {to:x} did not return its member list. The snapshot will be retried")
         if disputed := disputed_learners(own, [listed]):
             raise ConnectionAbortedError(describe_dispute(disputed))
