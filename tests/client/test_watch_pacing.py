@@ -1,10 +1,13 @@
 """A busy asyncio consumer lets the shared stream deliver its backlog."""
 
+import asyncio
 from types import SimpleNamespace
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
 from pyetcd.client.aio import watch_pacing
+from pyetcd.client.aio.transport import PacedQueue
 
 
 async def polls_in_two_responses(monkeypatch, busy, arrivals, *, is_own=False):
@@ -37,3 +40,24 @@ async def test_pause_continues_if_other_consumers_delay_the_first_responses(monk
 @pytest.mark.asyncio
 async def test_consumer_whose_own_backlog_grows_quickly_pauses_after_each_response(monkeypatch):
     assert await polls_in_two_responses(monkeypatch, 0.006, [1] * 99, is_own=True) == 40
+
+
+@pytest.mark.asyncio
+@pytest.mark.parametrize(("seconds", "expected"), [(0.006, 0.006), (0.0005, 0)])
+async def test_work_that_a_consumer_passes_to_another_task_counts_as_busy_time(seconds, expected):
+    clock = []
+    pacer = Mock(now=lambda: sum(clock), pause_if_due=AsyncMock())
+    queue = PacedQueue(pacer)
+
+    async def work():
+        clock.append(seconds)
+
+    for _ in range(3):
+        queue.put(b"response")
+    await queue.get(60)
+    task = asyncio.create_task(work())
+    await queue.get(60)
+    for _ in range(watch_pacing.HANDOVER_ITERATIONS):
+        await asyncio.sleep(0)
+    await queue.get(60)
+    assert task.done() and pacer.pause_if_due.call_args.args[0] == expected

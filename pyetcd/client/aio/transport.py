@@ -20,7 +20,7 @@ from pyetcd.client.core.failures import ClientClosed
 from pyetcd.client.core.transport import CANCELLED, UNAVAILABLE, CallFailed, Target, timeout_or_none
 from pyetcd.client.core.watch_multiplexer import Subscription, WatchMultiplexer
 
-from .watch_pacing import WatchPacer
+from .watch_pacing import HandoverTimer, WatchPacer
 
 A = TypeVar("A")
 STARTS_PER_ITERATION = 1  # at a higher rate, requests start faster than they complete, and renewals queue behind them
@@ -69,13 +69,15 @@ class PacedQueue(AsyncQueue):
 
     def __init__(self, pacer: WatchPacer) -> None:
         super().__init__()
-        self._pacer = pacer
+        self._pacer, self._handover = pacer, HandoverTimer(pacer.now)
         self._returned_at = inf
 
     async def get(self, seconds: float) -> bytes | None:
-        await self._pacer.pause_if_due(self._pacer.now() - self._returned_at, self._queue.qsize)
+        busy_seconds = max(self._pacer.now() - self._returned_at, self._handover.busy_seconds)
+        await self._pacer.pause_if_due(busy_seconds, self._queue.qsize)
         message = await super().get(seconds)
         self._returned_at = self._pacer.now()
+        self._handover.start()
         return message
 
 

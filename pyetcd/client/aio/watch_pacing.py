@@ -11,11 +11,34 @@ import asyncio
 from collections.abc import Callable
 
 BUSY_SECONDS = 0.0003  # A consumer that needs less for a response is about as fast as the stream.
+HANDOVER_ITERATIONS = 3  # Work that a consumer passes to a queue or to a new task runs within this many iterations.
+BUSY_HANDOVER_SECONDS = 0.001  # Those iterations also include the client's own work.
 WORK_SECONDS = 0.04  # between two pauses
 POLL_SECONDS = 0.001
 QUIET_POLLS = 3  # A pause ends when the streams have delivered nothing for this many polls.
 MAX_PAUSE_SECONDS = 0.02  # A longer pause could exceed the timeout of a consumer that has changes to read.
 BURST_SECONDS = 0.06  # A consumer that receives this much work during a pause also pauses after its next response.
+
+
+class HandoverTimer:
+    """Measures how long other tasks occupy the event loop after a consumer has received a response."""
+
+    def __init__(self, now: Callable[[], float]) -> None:
+        self.busy_seconds = 0.0
+        self._now = now
+        self._is_running = False
+
+    def start(self) -> None:
+        if not self._is_running:
+            self._is_running = True
+            self._count(self._now(), HANDOVER_ITERATIONS)
+
+    def _count(self, started_at: float, iterations: int) -> None:
+        if iterations:
+            asyncio.get_running_loop().call_soon(self._count, started_at, iterations - 1)
+        else:
+            seconds = self._now() - started_at
+            self.busy_seconds, self._is_running = (seconds if seconds >= BUSY_HANDOVER_SECONDS else 0.0), False
 
 
 class WatchPacer:
