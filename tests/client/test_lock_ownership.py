@@ -4,12 +4,14 @@ import asyncio
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AsyncExitStack, ExitStack
 from dataclasses import make_dataclass
+from functools import partial
 from unittest import mock
 
 import pytest
 import pytest_asyncio
 
-from pyetcd.client import LeaseLost, NotAcquired
+from pyetcd.client import LeaseLost, NotAcquired, Unavailable
+from pyetcd.client.core.lock_queue import Candidate
 from pyetcd.testing import Etcd
 
 TIMEOUT = 60
@@ -324,23 +326,54 @@ async def test_lock_that_a_helper_returns_in_an_object_with_slots_can_be_entered
 
 
 @pytest.mark.usefixtures("frequent_renewals")
-def test_worker_that_lost_the_lock_cannot_release_the_next_acquisition_of_its_waiting_dispatcher(server):
+def test_waiting_dispatcher_gets_a_lost_lock_only_after_its_worker_has_released_it(server):
     client = server.client(timeout=TIMEOUT)
     lock = client.lock("job", ttl=3600, wait=TIMEOUT)
     assert lock.acquire()
-    token, wait_for_mutex = lock.token, lock._locking._mutex.acquire
+    token, mutex = lock.token, lock._locking._mutex
+    wait_for_mutex = mutex.acquire
+
+    def lose_and_release():
+        client.delete_prefix("job/")
+        assert lock.lost.wait(TIMEOUT) and not lock.acquire(blocking=False)
+        assert (lock.token, lock.locked()) == (token, False)
+        with pytest.raises(LeaseLost):
+            lock.release()
+
+    def wait_during_job(timeout):
+        mutex.acquire = wait_for_mutex
+        worker.submit(lose_and_release).result()
+        return wait_for_mutex(timeout)
+
+    with ThreadPoolExecutor(1) as worker:
+        mutex.acquire = wait_during_job
+        assert lock.acquire()
+        assert worker.submit(lambda: lock.locked() and lock.token > token).result()
+        worker.submit(lambda: lock.release()).result()
+    assert client.count("job/") == 0
+
+
+@pytest.mark.usefixtures("frequent_renewals")
+@pytest.mark.parametrize("is_confirmed", [False, True], ids=["unreachable server", "timeout"])
+def test_loss_frees_the_lock_if_its_holder_is_not_known_to_wait_for_a_worker(server, is_confirmed):
+    client = server.client(timeout=TIMEOUT)
+    lock = client.lock("job", ttl=3600, wait=TIMEOUT)
+    assert lock.acquire()
+    lost, wait_for_mutex = lock.lost, lock._locking._mutex.acquire
 
     def lose_while_waiting(timeout):
         client.delete_prefix("job/")
-        return wait_for_mutex(timeout)
+        assert lost.wait(TIMEOUT)
+        return wait_for_mutex(0 if is_confirmed else timeout)
 
-    with mock.patch.object(lock._locking._mutex, "acquire", lose_while_waiting):
-        assert lock.acquire()
-    with ThreadPoolExecutor(1) as worker:
-        assert worker.submit(lambda: (lock.token, lock.locked())).result() == (token, False)
-        with pytest.raises(LeaseLost):
-            worker.submit(lambda: lock.release()).result()
-        assert worker.submit(lock.locked).result() and lock.token > token
+    check = mock.AsyncMock(side_effect=None if is_confirmed else Unavailable("no server responds"))
+    confirm = partial(Candidate.is_known_held, mock.Mock(_check_key=check, _session=mock.Mock(timeout=TIMEOUT)))
+    with (
+        mock.patch.object(lock._locking.holder, "is_known_held", confirm),
+        mock.patch.object(lock._locking._mutex, "acquire", lose_while_waiting),
+    ):
+        assert lock.acquire() != is_confirmed
+    assert (lock.locked() or lock.acquire()) and not lock.lost.is_set()
 
 
 @pytest.mark.usefixtures("frequent_renewals")
@@ -388,3 +421,32 @@ async def test_only_the_new_worker_task_releases_a_lock_that_was_acquired_again(
     with pytest.raises(LeaseLost, match="was not released"):
         await old_worker
     await lock.release()
+
+
+@pytest.mark.asyncio
+@pytest.mark.usefixtures("frequent_renewals")
+async def test_jobs_of_finished_requests_see_their_own_acquisitions_after_a_loss(client, new_lock):
+    lock, tokens, jobs, proceed = new_lock(TIMEOUT), [], [], asyncio.Queue()
+
+    async def job():
+        await proceed.get()
+        return lock.token, lock.locked()
+
+    async def request():
+        await lock.acquire()
+        tokens.append(lock.token)
+        jobs.append(asyncio.create_task(job()))
+
+    for number in (1, 2):
+        task = asyncio.create_task(request())
+        while not task.done():  # A task that awaited the request would take over its acquisition.
+            await asyncio.sleep(0.01)
+        if number == 1:
+            await client.delete_prefix("job/")
+            await lock.lost.wait()
+    for _ in jobs:
+        proceed.put_nowait(None)
+    while not all(each.done() for each in jobs):
+        await asyncio.sleep(0.01)
+    assert [each.result() for each in jobs] == [(tokens[0], False), (tokens[1], True)]
+    await lock.close()

@@ -50,7 +50,8 @@ class Acquisition:
         callers: The caller that requested the acquisition or entered its block, and then those that waited for it.
         follows: The blocks that started the first caller after they had released the lock.
         looked_up_by: The caller that looked up ``acquire``, which it may have passed to a helper.
-        is_handed_over: Whether its user waited for it to end, so that other code is expected to release it.
+        is_handed_over: Whether its user is waiting for it to end, so that other code is expected to release it.
+        possible_users: The callers that were running when the lock was next acquired after this acquisition's loss.
     """
 
     candidate: Candidate
@@ -59,6 +60,7 @@ class Acquisition:
     follows: Collection[Acquisition] = ()
     looked_up_by: Sequence[Caller] = ()
     is_handed_over: bool = False
+    possible_users: Collection[Caller] | None = None
     state: State = State.NEW
 
     @property
@@ -70,6 +72,13 @@ class Acquisition:
     def user(self) -> Caller | None:
         """The running caller that relies on this acquisition."""
         return next((each for each in self.looked_up_by if not each.done()), self.owner)
+
+    def may_be_used_by(self, callers: Sequence[Caller]) -> bool:
+        """Return whether this lost acquisition may have been handed to one of ``callers``."""
+        if self.user is not None or self.possible_users is None:
+            return True
+        listed_types = set(map(type, self.possible_users))  # A thread without an event loop cannot list the tasks.
+        return any(each in self.possible_users or type(each) not in listed_types for each in callers)
 
     def belongs_to(self, block: Acquisition) -> bool:
         """Return whether this is the acquisition of ``block``, or its replacement after an early release."""
@@ -115,7 +124,7 @@ class Ownership:
             for each in (current, *lost):
                 if each is not None and each.user == caller:
                     return None if each is current else each
-        return lost[0] if lost and if_unknown else None
+        return next((each for each in lost if if_unknown and each.may_be_used_by(callers)), None)
 
     def replace_lost(self, lost: Acquisition, running: Collection[Caller]) -> None:
         """End a lost acquisition that nobody has released. Its user may have handed it to any ``running`` caller."""

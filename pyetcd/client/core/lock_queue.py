@@ -102,15 +102,15 @@ class Candidate:
         if not (await self._session.call(READ_ONLY_TXN, request, timeout=timeout, background=True)).succeeded:
             raise LeaseLost(f"the lock was lost because its key {self.key!r} was deleted")
 
-    async def is_known_lost(self, timeout: float) -> bool:
-        """Return whether the lease has ended, or the server reports within ``timeout`` seconds that the key is gone."""
+    async def is_known_held(self, timeout: float) -> bool:
+        """Return whether the server confirms within ``timeout`` seconds that this candidate still holds the lock."""
         if not self.holds_lock:
-            return True
+            return False
         try:
             await self._check_key(min(timeout, self._session.timeout))
-        except errors.EtcdError as error:
-            return isinstance(error, LeaseLost)
-        return False
+        except errors.EtcdError:
+            return False
+        return True
 
     def _check_open(self) -> None:
         if self._closed:

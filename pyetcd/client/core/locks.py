@@ -6,8 +6,8 @@ other, through an in-process mutex.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from contextlib import AbstractContextManager
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import AbstractContextManager, contextmanager
 from typing import Generic, Protocol, TypeVar, cast
 
 from .argument_validation import validate_int, validate_seconds
@@ -135,20 +135,22 @@ class ReusableLock(Generic[E]):
     def claimed(self, acquisition: Acquisition, running: Callable[[], Sequence[Caller]]) -> None:
         """Let a new acquisition replace the ones that its user has lost."""
         for each in self.ownership.lost:
-            if each is acquisition or each.is_handed_over:
+            if each is acquisition:
                 continue
             if each.user == acquisition.user or (each.callers[0].done() and each.user in acquisition.callers):
                 self.ownership.replace_lost(each, running())
+            elif each.possible_users is None:
+                each.possible_users = {*running()} - {acquisition.user}
         if acquisition.lost.is_set():
             self._end_if_lost()
 
     def _end_if_lost(self) -> None:
-        """End the current acquisition after its loss. A ``with`` block instead excludes others until it exits."""
+        """End the current acquisition after its loss, unless a ``with`` block or a worker is going to end it."""
         current = self.ownership.current
         if current is None or not current.lost.is_set() or any(map(current.belongs_to, self.ownership.blocks)):
             return
         with self._mutex.guard:
-            if self.ownership.apply(current, Action.LOSE):
+            if not current.is_handed_over and self.ownership.apply(current, Action.LOSE):
                 self._mutex.release()
 
     async def forget(self, lost: Acquisition) -> None:
@@ -167,11 +169,10 @@ class ReusableLock(Generic[E]):
         with self._mutex.guard:
             self._end_if_lost()  # The thread that has set ``lost`` may not have done this yet.
         own = await self._still_held_by(callers or self._callers(), deadline - now())
-        if not await self._mutex.acquire(None if wait is None else max(0.0, deadline - now())):
-            raise NotAcquired("timed out waiting for the lock: another thread or task is using this lock object")
+        with self._handed_over(own):
+            if not await self._mutex.acquire(None if wait is None else max(0.0, deadline - now())):
+                raise NotAcquired("timed out waiting for the lock: another thread or task is using this lock object")
         try:
-            if own is not None:
-                own.is_handed_over = True
             if self._latest is not None and self._lost.is_set():  # Its key may still be ahead in the queue.
                 self._space.session.transport.start(self._latest.close())
             candidate = await self._wait_in_queue(close_count, None if wait is None else deadline - now())
@@ -185,7 +186,20 @@ class ReusableLock(Generic[E]):
         current = self.ownership.current
         if wait <= 0 or current is None or current.user not in callers[:1]:
             return None
-        return None if await current.candidate.is_known_lost(wait) else current
+        return current if await current.candidate.is_known_held(wait) else None
+
+    @contextmanager
+    def _handed_over(self, own: Acquisition | None) -> Iterator[None]:
+        """A caller that waits for its own acquisition has passed it to a worker, which must not see the next token."""
+        if own is None:
+            yield
+            return
+        own.is_handed_over = True
+        try:
+            yield
+        finally:
+            own.is_handed_over = False
+            self._end_if_lost()
 
     async def _wait_in_queue(self, close_count: int, wait: float | None) -> Candidate:
         lost = self._lost if self._latest is None else self._new_event()
