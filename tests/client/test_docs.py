@@ -6,6 +6,8 @@ import re
 from contextlib import redirect_stdout
 from io import StringIO
 from pathlib import Path
+from threading import Event
+from unittest.mock import Mock
 
 import pytest
 
@@ -49,3 +51,29 @@ def test_guide_examples_print_their_documented_output(kind: str, tmp_path: Path,
             with redirect_stdout(printed):
                 exec(block.replace("127.0.0.1:2379", server.endpoint), names)
             assert printed.getvalue().splitlines() == EXPECTED.findall(block), block
+
+
+@pytest.mark.usefixtures("long_timeouts", "frequent_renewals")
+def test_campaign_loop_of_the_guide_leads_again_after_a_loss_and_an_outage(own_etcd, monkeypatch):
+    (example,) = blocks("guides/client/locks.md", "py")
+    stopping, tokens, grant = Event(), [], ClientLease.open
+    outages = [None, client.Unavailable("no server responds")]
+
+    def open_lease(lease, ttl, **options):
+        if outages and (error := outages.pop(0)):
+            raise error
+        return grant(lease, ttl + 600, **options)
+
+    def start_scheduler(token):
+        tokens.append(token)
+        if len(tokens) == 1:
+            connected.delete_prefix("scheduler/")
+        else:
+            stopping.set()
+
+    monkeypatch.setattr(ClientLease, "open", open_lease)
+    with client.Client(own_etcd.endpoint) as connected:
+        stop = Mock()
+        exec(example, dict(client=connected, stopping=stopping, start_scheduler=start_scheduler, stop_scheduler=stop))
+        assert tokens[0] < tokens[1] and stop.call_count == 2 and not outages
+        assert connected.leader("scheduler") is None
