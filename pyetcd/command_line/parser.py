@@ -19,6 +19,7 @@ TEXT_WIDTH = 79
 NEVER_EMPTY = {
     "--from", "--to", "--seed", "--data-dir", "--output", "--spool", "--endpoint", "--reference", "--server",
     "--kubeconfig", "--encryption-key-file", "--cert-file", "--trusted-ca-file", "--client-crl-file",
+    "--ours", "--official", "--cases", "--encryption-provider-config",
 }  # fmt: skip
 """Options whose absence selects another cluster, directory or mode, so that an unset shell variable must not pass."""
 _INVALID_CHOICE = re.compile(

@@ -15,7 +15,11 @@ from pyetcd.cli.parser_tree import command_tree
         "migrate compare --from=a --to",
         "backup run --from=a archive --encryption-key-file",
         "backup recover archive --kubeconfig",
+        "backup recover archive --encryption-provider-config",
         "conformance run --endpoint",
+        "conformance run --cases",
+        "compat run --ours",
+        "compat run --official",
     ],
 )
 def test_empty_url_or_path_is_a_usage_error(command, value, capsys):

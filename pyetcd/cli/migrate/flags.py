@@ -34,8 +34,8 @@ def build_migrate_parser() -> CommandParser:
         "pyetcd migrate",
         """Migrate a running etcd cluster to pyetcd or to another cluster, and keep its revisions, leases and users.
 
-        With --to, the 'start' command copies the source cluster to another running cluster, called the target. The
-        other commands then treat that target as they treat a mirror.
+        With --to, the 'start' command copies the source cluster to another cluster, called the target. With --seed,
+        you start that target from the saved snapshot. The other commands treat a target as they treat a mirror.
 
         Otherwise, 'start' runs a new pyetcd member, called the mirror, that copies the source cluster and replicates
         its changes. The 'cutover' command switches writes from the source cluster to the mirror, and the 'rollback'
