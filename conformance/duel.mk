@@ -19,7 +19,7 @@ DUEL_NODE_FLAGS := --bcrypt-cost=4 --unsafe-no-fsync
 # $(call duel_seeds,KIND,COUNT) names the targets for COUNT seeds, and $(call duel,FLAGS) is the command.
 duel_seeds = $(addprefix duel-$1-,$(shell seq -f %.0f $(DUEL_SEED) $$(($(DUEL_SEED) + $2 - 1))))
 duel = $(BIN)/pyetcd conformance duel --reference '$(strip $(PEERS)/etcd $1)' --endpoint '$(strip $(BIN)/pyetcd $1 $(DUEL_CACHE:%=--value-cache-bytes=%))'
-DUEL_PARALLEL = --no-print-directory --jobs $(DUEL_JOBS) $(if $(filter output-sync,$(.FEATURES)),--output-sync)
+DUEL_PARALLEL = --no-print-directory --keep-going --jobs $(DUEL_JOBS) $(if $(filter output-sync,$(.FEATURES)),--output-sync)
 
 .PHONY: duel duel-quick
 duel: $(VENV)/.installed-test bytecode $(PEERS)/.built

@@ -35,6 +35,10 @@ SKIPPED_CASES = {
     "traps/25_error_texts": "the case removes the leader from the cluster, and the next leader is random",
     "txn/very_deep": ("the comparison cannot ignore cluster IDs and member IDs in such deeply nested responses"),
     "cluster/member_urls": "etcd members crash when a MemberUpdate request has a missing or invalid URL",
+    **dict.fromkeys(
+        ("maintenance/downgrade_entries", "maintenance/downgrade_job"),
+        "the responses depend on whether the leader lowers the cluster version before the downgrade is canceled",
+    ),
 }
 DEPENDS_ON_MEMBER_IDS = ("Maintenance.Hash", "POST /v3/maintenance/hash")
 """Requests whose hash includes the member IDs. They are sent, but any response is accepted."""

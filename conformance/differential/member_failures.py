@@ -21,6 +21,9 @@ NEEDS_ALL_MEMBERS = {
     ),
 }
 """The requests that rule out killing a member during their case, with the reasons."""
+NEEDS_ONE_MEMBER = {"KV.Compact", "Maintenance.HashKV"}
+"""If a case has both requests, one member that keeps running gets them all. Whether another etcd member remembers the
+hash of a compaction depends on timing (docs/protocol/maintenance.md#remembered-hashes)."""
 
 
 def distribute_steps(steps: list[Step], members: int, random: Random) -> list[Step]:
@@ -29,10 +32,11 @@ def distribute_steps(steps: list[Step], members: int, random: Random) -> list[St
     The added steps never interrupt an open stream. No steps are added if an interruption is unavoidable, if the cluster
     would lose its quorum, or if the test case needs all members.
     """
-    steps = [replace(step, client=f"{step.client}{random.randint(1, members)}") for step in steps]
-    candidates = [
-        (member, step_range) for member in range(1, members + 1) for step_range in _without_stream(steps, member)
-    ]
+    fixed = random.randint(1, members) if {step.method for step in steps} >= NEEDS_ONE_MEMBER else None
+    targets = [fixed if fixed and step.method in NEEDS_ONE_MEMBER else random.randint(1, members) for step in steps]
+    steps = [replace(step, client=f"{step.client}{target}") for step, target in zip(steps, targets, strict=True)]
+    killable = [member for member in range(1, members + 1) if member != fixed]
+    candidates = [(member, step_range) for member in killable for step_range in _without_stream(steps, member)]
     if (
         not candidates
         or members < MIN_MEMBERS_FOR_KILL

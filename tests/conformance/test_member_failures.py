@@ -19,6 +19,15 @@ def test_random_fault_schedule_never_kills_a_member_that_has_open_streams() -> N
     assert deaths > 3 * len(cases)
 
 
+def test_compactions_and_hashes_of_a_case_go_to_one_member_that_is_never_killed():
+    (case,) = load_all(only=["maintenance/hash_kv_compacted"])
+    for seed in range(20):
+        steps = distribute_steps(case.steps, 3, Random(seed))
+        (member,) = {int(step.client[-1]) for step in steps if step.method in ("KV.Compact", "Maintenance.HashKV")}
+        (killed,) = [step.member for step in steps if step.kind is StepKind.KILL]
+        assert killed != member
+
+
 def _deaths(case: Case, random: Random) -> int:
     down, deaths, streams = 0, 0, dict[str, str]()
     played = distribute_steps(case.steps, 3, random)
