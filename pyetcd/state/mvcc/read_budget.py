@@ -27,6 +27,7 @@ class ReadBudget:
         next_iteration: A function that schedules an action for the next event loop iteration.
         is_spent: Whether further reads should wait for a later iteration.
         is_slow: Whether the latest read alone exceeded the limit.
+        total_seconds: The duration of all reads so far.
     """
 
     def __init__(self) -> None:
@@ -34,7 +35,7 @@ class ReadBudget:
         self.next_iteration: Callable[[Action], object] | None = None
         self.max_reads = MAX_READS
         self.is_spent = self.is_slow = False
-        self._seconds = 0.0
+        self.total_seconds = self._seconds = 0.0
         self._reads = 0
         self._queue: deque[Action] = deque()
         self._is_scheduled = self._can_wait = self._is_waiting = False
@@ -42,6 +43,7 @@ class ReadBudget:
     def charge(self, began: float) -> None:
         """Count a read that began at the time ``began`` and has just ended."""
         seconds = self.now() - began
+        self.total_seconds += seconds
         self.is_slow = seconds >= STEP_SECONDS
         if self.next_iteration is not None:
             self._seconds += seconds

@@ -13,6 +13,7 @@ from typing import Final, Protocol
 
 from pyetcd.errors import DamagedState, EtcdError
 from pyetcd.pb.varint import varint
+from pyetcd.state.mvcc.history_reads import HistoryReads
 from pyetcd.state.mvcc.key_value_codec import REFERENCE
 from pyetcd.state.mvcc.range_types import Change
 from pyetcd.state.mvcc.value_loader import ValueLoader
@@ -48,6 +49,7 @@ class WatchedStore(Protocol):
         max_changes: int,
         select: KeyFilter,
         limit_bytes: int,
+        reads: HistoryReads,
     ) -> HistoryPart:
         """Return the changes in the revision range [start, end), as ``Store.changes_in_parts`` describes."""
 

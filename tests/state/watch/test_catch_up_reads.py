@@ -8,7 +8,7 @@ from unittest.mock import patch
 import pytest
 
 from pyetcd.errors import DamagedState
-from pyetcd.state.mvcc import watch_history
+from pyetcd.state.mvcc import history_reads, watch_history
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.memory_backend import MemoryBackend
 from pyetcd.state.mvcc.revision import main_key, pack
@@ -205,3 +205,43 @@ def test_stream_of_a_backlogged_connection_receives_no_events_after_it_has_fille
         world.stream.create(b"%d" % number, start_revision=1)
     world.sync()
     assert 0 < world.sink.pending - watcher.BACKLOGGED_HIGH_WATER < 11_000
+
+
+@pytest.mark.parametrize("row_seconds", [0, 0.0002, 0.01])
+@pytest.mark.parametrize("puts_per_revision", [1, 30])
+@pytest.mark.parametrize("prev_kv", [False, True])
+def test_lagging_watcher_reads_each_row_once_whichever_limit_ends_a_step(row_seconds, puts_per_revision, prev_kv):
+    world, values = World(), [b"%0500d" % number for number in range(600)]
+    for first in range(0, len(values), puts_per_revision):
+        txn = world.store.begin()
+        for number in range(first, first + puts_per_revision):
+            txn.put(b"k%d" % (number % 30), values[number])
+        txn.end()
+    world.stream.create(b"k", b"l", start_revision=1, prev_kv=prev_kv)
+    with small_slices({history_scan: {"SLICE_BYTES": 10_000}}), counted_reads() as reads:
+        world.store.values.budget.now = lambda: reads.total() * row_seconds
+        world.sync()
+    events = [event for response in world.sink.take() for event in response.events]
+    previous = values[:-30] if prev_kv else []
+    assert [event.kv.value for event in events] == values
+    assert [event.prev_kv.value for event in events if event.HasField("prev_kv")] == previous
+    assert reads.total() == len(values) + len(previous)
+
+
+@pytest.mark.parametrize(("writes", "seconds"), [(0, history_reads.READ_SECONDS), (20, history_reads.MAX_READ_SECONDS)])
+def test_lagging_watcher_catches_up_on_a_slow_disk_and_takes_long_steps_only_to_overtake_writers(writes, seconds):
+    world, durations = World(puts=200), []
+    budget = world.store.values.budget
+    world.stream.create(b"k", start_revision=1, prev_kv=True)
+    with counted_reads() as reads:
+        budget.now = lambda: reads.total() * 0.001
+        began = budget.now()
+        while world.hub.sync_step(0.0) is not None:
+            durations.append(budget.now() - began)
+            assert len(durations) < 200
+            for _ in range(writes):
+                world.put()
+            began = budget.now()
+    received = [event.kv.mod_revision for response in world.sink.take() for event in response.events]
+    assert received == list(range(2, world.store.revision + 1))
+    assert max(durations[len(durations) // 2 :]) < seconds + 0.01
