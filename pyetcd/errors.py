@@ -359,7 +359,7 @@ class DamagedState(DiskFailure):
 
 
 class ReadFailure(DamagedState):
-    """A read of the database failed for lack of a resource, such as file descriptors. The data may be intact."""
+    """A read of the database failed with an I/O error, or for lack of a resource. The data may be intact."""
 
 
 class SingleVoterOnly(Unavailable):

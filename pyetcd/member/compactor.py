@@ -111,13 +111,16 @@ class Compactor:
         """Run the next batch of a compaction. Return True if the compaction is now complete or has failed.
 
         A batch can fail because a revision cannot be read, for example. This method then stores the error in
-        ``self.failure``, and the remaining work is postponed until the next startup.
+        ``self.failure``, and the remaining work is postponed until the next compaction or startup.
         """
         try:
-            return compaction.step(self.batch_limit)
+            is_done = compaction.step(self.batch_limit)
         except EtcdError as error:
             self.failure = error
             return True
+        if is_done:  # A compaction first completes the earlier ones, including any that failed.
+            self.failure = None
+        return is_done
 
     def _schedule_step(self, pause: bool) -> None:
         """Schedule the next step of the current compaction, either after a pause or in the next event loop iteration.

@@ -74,8 +74,8 @@ class MemoryState(MemoryBackend):
         """Estimate how many bytes of its database file etcd would use for the same data."""
         return self._account.in_use
 
-    def damage(self) -> str:
-        return ""
+    def damage(self) -> None:
+        return None
 
     def compact_files(self) -> None:
         """Simulate a defragmentation by removing the free pages from the reported database size."""

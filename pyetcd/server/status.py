@@ -21,7 +21,13 @@ class MemberStatus:
     Implements http.member_status.StatusSource, metrics.server_collectors.ServerSource and RareEventSource.
     """
 
-    def __init__(self, member: Member, *, unversioned_storage: bool = False, damage: Callable[[], str] = str) -> None:
+    def __init__(
+        self,
+        member: Member,
+        *,
+        unversioned_storage: bool = False,
+        damage: Callable[[], DamagedState | None] = lambda: None,
+    ) -> None:
         self.member = member
         self.unversioned_storage = unversioned_storage
         self.id = member.id
@@ -154,7 +160,9 @@ class MemberStatus:
             read(self.member.availability.failure)
         elif linearizable and self.suspended:  # Liveness checks still pass, because a restart would not help.
             done(self.suspended)
-        elif linearizable and (self._damage() or self.member.store.values.damage):
+        elif linearizable and (damage := self._damage()):
+            read(damage)
+        elif linearizable and self.member.store.values.damage:
             read(DamagedState())
         elif linearizable:
             self.member.linearizable(read)

@@ -83,7 +83,10 @@ TABLE: Final[dict[type[e.EtcdError], tuple[Code, str]]] = {
     e.DiskFailure: (Code.UNAVAILABLE, "disk failure, the request was not stored"),
     # Only in pyetcd, because etcd exits or omits the unreadable data. A retry would not help.
     e.DamagedState: (Code.DATA_LOSS, "the state on disk is damaged, restore this member from a snapshot"),
-    e.ReadFailure: (Code.UNAVAILABLE, "cannot read the database now, check the resource limits of this member"),
+    e.ReadFailure: (
+        Code.UNAVAILABLE,
+        "cannot read the database now, check the disk and resource limits of this member",
+    ),
     # Only in pyetcd, during a migration. With FailedPrecondition, no client library retries the write elsewhere.
     e.Fenced: (Code.FAILED_PRECONDITION, "fenced: this member mirrors another cluster, which takes the writes"),
     e.Migrating: (
