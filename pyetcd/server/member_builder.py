@@ -64,8 +64,8 @@ def build_parts(config: Config, log: Logger, loop: ServerLoop, state: LoadedStat
 
     Raises StartError if --auth-token is invalid, or names a key file that cannot be used.
     """
-    space = StorageUsage(state.storage.backend, state.storage.background)
     compactor = Compactor(state.storage.backend, loop, config.compaction_sleep_interval, config.compaction_batch_limit)
+    space = StorageUsage(state.storage.backend, state.storage.background, compactor)
     compactions = CompactionTimings(compactor, loop.now, time.time, _compaction_logger(log, space))
     member = _member(config, log, loop, state, compactions, crash)
     compactor.on_error = member.background_work_failed

@@ -77,6 +77,9 @@ class MemoryState(MemoryBackend):
     def damage(self) -> None:
         return None
 
+    def is_short_of_space(self) -> bool:
+        return False
+
     def compact_files(self) -> None:
         """Simulate a defragmentation by removing the free pages from the reported database size."""
         self._account.shrink()

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 
 from pyetcd.go_compat.sizes import human_bytes
+from pyetcd.member.compactor import Compactor
 from pyetcd.operations.logs.logger import Logger
 from pyetcd.server.disk_storage import StateBackend
 from pyetcd.storage.worker_thread import Worker
@@ -16,7 +17,8 @@ class StorageUsage:
     Implements rpc.maintenance.DiskUsage.
     """
 
-    def __init__(self, backend: StateBackend, worker: Worker) -> None:
+    def __init__(self, backend: StateBackend, worker: Worker, compactor: Compactor) -> None:
+        self._compactor = compactor
         self._worker = worker
         self._compact_files = backend.compact_files
         self.size = backend.size
@@ -42,9 +44,15 @@ class StorageUsage:
             fields |= {f"{name}-bytes": number, name: human_bytes(number)}
         log.info("Skipping defragmentation", fields)
 
-    def defragment(self, done: Callable[[BaseException | None], object]) -> None:
+    def defragment(self, done: Callable[[BaseException | None], object], over_quota: bool = False) -> None:
         """Rewrite the RocksDB tables on the background thread.
 
         Unlike in etcd, reads and writes continue during the rewrite. ``done`` receives None on success, or the error.
+
+        If the member lacks space, the rewrite waits until the running compactions have removed their revisions. Other
+        defragmentations do not wait, because a compaction can take longer than the client's timeout.
         """
-        self._worker.submit(self._compact_files, done)
+        if over_quota or self._backend.is_short_of_space():
+            self._compactor.when_idle(lambda: self._worker.submit(self._compact_files, done))
+        else:
+            self._worker.submit(self._compact_files, done)

@@ -11,6 +11,7 @@ import grpc
 import pytest
 
 from pyetcd.pb import rpc_pb2 as rpc
+from tests.clusters.cluster import eventually
 from tests.migrate.small_disk import SmallDisk
 from tests.servers import Server, command_under_test, etcdctl
 
@@ -48,6 +49,39 @@ def test_defragmentation_without_space_fails_like_etcd_and_succeeds_after_a_comp
         assert shutil.disk_usage(disk.path).free > free + (20 << 20)
         server.stop()
         assert "corrupt;" not in server.log_text()
+
+
+def compact(server):
+    revision = json.loads(etcdctl(server.endpoint, "get", "a", "-w", "json").stdout)["header"]["revision"]
+    etcdctl(server.endpoint, "compaction", str(revision)).check_returncode()
+
+
+@pytest.mark.parametrize("lacks", ["quota", "disk"])
+def test_defragmentation_waits_for_a_running_compaction_if_the_member_lacks_space(tmp_path, lacks):
+    flags = ["--quota-backend-bytes=30000000", f"--data-dir={tmp_path}/disk/data", "--compaction-sleep-interval=200ms"]
+    with closing(SmallDisk(tmp_path / "disk", 500)) as disk, Server(command_under_test(), tmp_path, flags) as server:
+        if lacks == "quota":
+            with pytest.raises(grpc.RpcError, match="space exceeded"):
+                fill(server, 400)
+            eventually(lambda: etcdctl(server.endpoint, "alarm", "list").stdout)
+        else:
+            fill(server, 250)
+            size = shutil.disk_usage(disk.path).used + (10 << 20)
+            subprocess.run(["mount", "-o", f"remount,size={size}", disk.path], check=True)
+        etcdctl(server.endpoint, "del", "k010", "l").check_returncode()
+        compact(server)
+        for command in ("defrag", "alarm disarm", "put a b"):
+            etcdctl(server.endpoint, *command.split()).check_returncode()
+        (member,) = json.loads(etcdctl(server.endpoint, "endpoint", "status", "-w", "json").stdout)
+        assert member["Status"]["dbSize"] < 2_000_000
+
+
+def test_defragmentation_with_enough_space_does_not_wait_for_a_running_compaction(tmp_path):
+    flags = ["--compaction-sleep-interval=1h", "--compaction-batch-limit=1"]
+    with Server(command_under_test(), tmp_path, flags) as server:
+        fill(server, 20)
+        compact(server)
+        assert etcdctl(server.endpoint, "defrag").returncode == 0
 
 
 def test_concurrent_uncached_lists_arrive_complete_and_read_each_value_once(tmp_path):

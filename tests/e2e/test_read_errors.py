@@ -7,7 +7,7 @@ from http.client import HTTPConnection
 
 import pytest
 
-from tests.clusters.cluster import put_all
+from tests.clusters.raw_requests import get, put_all
 from tests.servers import Server, command_under_test, etcdctl
 from tests.upstream_tools import skip_or_fail
 
@@ -28,9 +28,7 @@ def failing_reads(server, when):
 
 
 def status(server, path):
-    with closing(HTTPConnection(server.endpoint, timeout=60)) as connection:
-        connection.request("GET", path)
-        return connection.getresponse().status
+    return get(server.endpoint, path)[0]
 
 
 def post(server, path, body):

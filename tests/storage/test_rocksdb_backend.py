@@ -329,3 +329,26 @@ def test_defragmentation_needs_no_space_for_unflushed_values_that_were_deleted(t
     backend.compact_files()
     assert backend.size_on_disk() < 500 << 10
     backend.close()
+
+
+@pytest.mark.parametrize("is_flushed", [False, True])
+def test_defragmentation_needs_room_for_unflushed_rows_twice_and_writes_nothing_without_it(
+    tmp_path, monkeypatch, is_flushed
+):
+    backend = RocksBackend(str(tmp_path))
+    monkeypatch.setattr(os, "statvfs", lambda _: os.statvfs_result((1024, 1024, 9000, 3000, 3000, 0, 0, 0, 0, 255)))
+    backend.put(Bucket.KEY, b"a", bytes(2 << 20))
+    backend.commit()
+    if is_flushed:
+        backend.flush()
+    backend.put(Bucket.KEY, b"b", bytes(2 << 20))
+    backend.commit()
+    backend.delete(Bucket.KEY, b"b")
+    backend.commit()
+    if is_flushed:
+        backend.compact_files()
+    else:
+        with pytest.raises(rocksdb_backend.DefragmentationFailed, match="no space left on device"):
+            backend.compact_files()
+    assert backend.size_on_disk() >> 20 == (2 if is_flushed else 0)
+    backend.close()

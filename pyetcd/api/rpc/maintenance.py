@@ -23,6 +23,7 @@ from pyetcd.member.version_monitor import STORAGE_VERSION
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.varint import varint
 from pyetcd.state.apply.quota import DEFAULT_BYTES
+from pyetcd.state.cluster.alarms import NOSPACE
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.hashes import HashResult, hash_buckets
 from pyetcd.transport.http2.call_interface import Call
@@ -46,7 +47,7 @@ class DiskUsage(Protocol):
         Later writes do not affect the snapshot.
         """
 
-    def defragment(self, done: Callable[[BaseException | None], object]) -> None:
+    def defragment(self, done: Callable[[BaseException | None], object], over_quota: bool) -> None:
         """Reclaim free space in the database, and then call ``done`` on the event loop."""
 
 
@@ -225,7 +226,8 @@ class MaintenanceService:
         if decode(call, rpc.DefragmentRequest, body) is not None and self._require_root(call):
             self.durations.defragmenting = True
             self._pause(True)
-            self.space.defragment(abort_on_error(call, partial(self._respond_defragment, call, self.member.now())))
+            done = abort_on_error(call, partial(self._respond_defragment, call, self.member.now()))
+            self.space.defragment(done, bool(self.member.alarms.get(NOSPACE)))
 
     def _respond_defragment(self, call: Call, start_time: float, error: BaseException | None) -> None:
         self.durations.defragmenting = False

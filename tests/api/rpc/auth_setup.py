@@ -45,7 +45,7 @@ class FakeDiskUsage:
     def __init__(self, backend: Backend) -> None:
         self.backend = backend
 
-    def defragment(self, done: Any) -> None:
+    def defragment(self, done: Any, over_quota: bool) -> None:
         done(None)
 
     def rows(self) -> Any:
