@@ -172,36 +172,41 @@ class History:
 
     # -- compaction
 
-    def compact_key(self, key: bytes, change: int, revision: int, limit: int) -> Revisions:
-        """Remove the revisions of ``key`` that a compaction at ``revision`` discards, and return those revisions.
+    def compact_changes(self, start: int, stop: int, revision: int, limit: int) -> tuple[list[int], int]:
+        """Remove the revisions that a compaction at ``revision`` discards, for the changes at positions [start, stop).
 
-        The compaction keeps the key's last change at or before ``revision``, and discards all earlier changes. If that
+        The compaction keeps a key's last change at or before ``revision``, and discards all earlier changes. If that
         last change is a deletion before ``revision``, the compaction discards the deletion too. For example, if a key
         has puts at revisions 3, 5 and 9, a compaction at revision 7 discards only revision 3.
 
-        Args:
-            change: The packed revision (revision.py) of a change to the key at or before ``revision``. Call this
-                method for each such change, because only the call for the last change is sure to remove everything.
-            limit: The maximum number of revisions to remove. If the limit is reached, call this method again.
+        Return the removed revisions, and the position at which to continue. The method stops early after about
+        ``limit`` revisions.
         """
-        part = self.revs.parts[hash(key) & MASK]
-        revs = part.get(key)
-        if revs is None or (change <= revs[0] and not change & TOMBSTONE):
-            return ()
-        n = len(revs)
-        is_current = change > revs[-1]
-        if not is_current:
-            n = bisect_left(revs, packed_after(revision))
-            if n and (not revs[n - 1] & TOMBSTONE or revs[n - 1] >> MAIN_SHIFT == revision):
-                n -= 1
-        n = min(n, limit)
-        if n == len(revs):
-            del part[key]
+        dropped: list[int] = []
+        parts, keys, changes = self.revs.parts, self.changed_keys, self.changed_revs
+        for at in range(start - self.trimmed, stop - self.trimmed):
+            key, change = keys[at], changes[at]
+            part = parts[hash(key) & MASK]
+            revs = part.get(key)
+            if revs is None or (change <= revs[0] and not change & TOMBSTONE):
+                continue
+            n = len(revs)
+            is_current = change > revs[-1]
             if not is_current:
-                self.deleted_keys.discard(key)
-        elif n:
-            part[key] = revs[n:]
-        return revs[:n]
+                n = bisect_left(revs, packed_after(revision))
+                if n and (not revs[n - 1] & TOMBSTONE or revs[n - 1] >> MAIN_SHIFT == revision):
+                    n -= 1
+            if n == len(revs) <= limit:
+                dropped += part.pop(key)
+                if not is_current:
+                    self.deleted_keys.discard(key)
+            elif n:
+                n = min(n, limit)
+                dropped += revs[:n]
+                part[key] = revs[n:]
+            if len(dropped) >= limit:  # This key may have more revisions to remove.
+                return dropped, at + self.trimmed
+        return dropped, stop
 
     def trim_changes(self, revision: int, limit: int) -> bool:
         """Remove up to ``limit`` changes older than ``revision`` from ``changed_revs`` and ``changed_keys``.
