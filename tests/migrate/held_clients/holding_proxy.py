@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import shlex
 import shutil
 import subprocess
@@ -17,6 +18,12 @@ from tests.upstream_tools import ROOT, skip_or_fail
 SCRIPT = ROOT / "deploy" / "etcd_proxy.py"
 PATIENT = "--grace=1", "--drain-timeout=60"
 """Limits that are high enough for a slow machine."""
+UNRESOLVABLE = "http://-missing.invalid:2379"
+"""Because of the leading hyphen, glibc rejects the name without asking a DNS server."""
+SEND_REQUEST = (
+    "import socket, sys; s = socket.socket(socket.AF_UNIX); s.connect('control.sock'); "
+    "s.sendall(sys.argv[1].encode()); print(s.makefile().read(), end='')"
+)
 FAKE_SSH = '#!/bin/sh\nwhile [ "$1" != -- ]; do shift; done\ncd "$(dirname "$0")/../$2" && exec sh -c "$3"\n'
 
 
@@ -55,6 +62,14 @@ class HoldingProxy(Program):
 
     def route(self, members):
         assert run_script("route", self.dir_flag, f"--members={members}").stderr == ""
+
+    def ask(self, request):
+        """Return the response of the control socket, whose absolute path can be too long to connect to."""
+        command = [sys.executable, "-Sc", SEND_REQUEST, f"{request}\n"]
+        return subprocess.check_output(command, cwd=self.folder / "etcd-proxy", text=True, timeout=120)
+
+    def check(self, *urls):
+        return json.loads(self.ask(f"check {','.join(urls)}"))
 
     def cutover_flags(self):
         return [f"--{verb}-command={shlex.join([*self.command, verb, self.dir_flag])}" for verb in ("hold", "route")]

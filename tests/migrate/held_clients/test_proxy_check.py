@@ -1,0 +1,154 @@
+"""The ``check`` request and the tickets of deploy/etcd_proxy.py."""
+
+from __future__ import annotations
+
+import signal
+import socket
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from pyetcd.launch.certificates import Authority
+from pyetcd.launch.ports import free_port
+from tests.clusters.cluster import eventually
+from tests.clusters.raw_requests import KeyValueClient, get
+from tests.migrate.held_clients.holding_proxy import UNRESOLVABLE, HoldingProxy
+from tests.migrate.migration_process import upstream_server
+from tests.migrate.proxy import Proxy
+from tests.servers import etcdctl
+from tests.upstream_tools import require_tool
+
+pytestmark = pytest.mark.all
+
+USABLE = {"problem": "", "member_id": "b71f75320dc06a6c"}
+both_modes = pytest.mark.parametrize("flags", [(), ("--tcp",)], ids=["http", "tcp"])
+
+
+@pytest.fixture
+def server(tmp_path):
+    require_tool("etcd")
+    with upstream_server(tmp_path / "etcd") as server:
+        yield server
+
+
+def problem(proxy, url):
+    return proxy.check(url)["members"][url]["problem"]
+
+
+@both_modes
+def test_check_accepts_a_member_with_authentication_and_sends_no_grpc_request(server, tmp_path, flags):
+    def counters():
+        return [line for line in get(server.endpoint, "/metrics")[1].splitlines() if "grpc_server_started" in line]
+
+    for command in ("user add root:secret", "auth enable"):
+        assert etcdctl(server.endpoint, *command.split()).returncode == 0
+    before, url = counters(), f"HTTP://{server.endpoint}/"
+    with HoldingProxy(server.endpoint, tmp_path, *flags) as proxy:
+        state = proxy.check(url)
+    assert state.pop("ticket") and state.pop("members") == {url: USABLE, server.endpoint: USABLE}
+    assert state == {"route": [server.endpoint], "held": False, "serving": True, "tcp": bool(flags)}
+    assert counters() == before
+
+
+@both_modes
+def test_check_gives_the_reason_for_each_unusable_member(server, tmp_path, flags):
+    reasons = {
+        server.endpoint: "did not respond",
+        f"https://{server.endpoint}": "did not respond" if flags else "--cacert",
+        f"127.0.0.1:{free_port()}": "refused",
+        UNRESOLVABLE: "resolve",
+        "nonsense": "not a valid address",
+    }
+    with HoldingProxy(server.endpoint, tmp_path, *flags) as proxy:
+        server.process.send_signal(signal.SIGSTOP)
+        members = proxy.check(*reasons)["members"]
+    for url, reason in reasons.items():
+        assert reason in members[url]["problem"]
+
+
+@both_modes
+def test_check_accepts_a_port_that_serves_only_grpc(server, tmp_path, flags):
+    server.flags += (f"--listen-client-http-urls=http://127.0.0.1:{free_port()}",)
+    server.stop()
+    server.launch()
+    eventually(lambda: etcdctl(server.endpoint, "put", "a", "1").returncode == 0)
+    with HoldingProxy(server.endpoint, tmp_path, *flags) as proxy:
+        assert proxy.check()["members"] == {server.endpoint: {"problem": "", "member_id": ""}}
+
+
+@pytest.mark.parametrize("mistake", ["none", "ca", "name", "client", "outdated ca"])
+def test_check_of_a_tls_member_agrees_with_a_request_through_the_proxy(tmp_path, mistake):
+    require_tool("etcd")
+    ours, other = Authority(tmp_path / "ours"), Authority(tmp_path / "other", "other")
+    server, own = upstream_server(tmp_path / "etcd"), ours.server()
+    url, pair = f"https://{server.endpoint}", ours.issue("member", "member", ips=["127.0.0.1"])
+    trust = f"--trusted-ca-file={ours.file}"
+    server.flags += (f"--cert-file={pair.cert}", f"--key-file={pair.key}", trust, "--client-cert-auth")
+    server.flags += (f"--listen-client-urls={url}", f"--advertise-client-urls={url}")
+    client = (other if mistake == "client" else ours).issue("client", "client")
+    flags = f"--cert-file={own.cert}", f"--key-file={own.key}", trust, f"--cert={client.cert}", f"--key={client.key}"
+    flags += (f"--cacert={(other if mistake.endswith('ca') else ours).file}",)
+    url = url.replace("127.0.0.1", "localhost") if mistake == "name" else url
+    with server, HoldingProxy(url, tmp_path / "proxy", *flags) as proxy:
+        files = f"--cacert={ours.file}", f"--cert={own.cert}", f"--key={own.key}"
+        assert (etcdctl(f"https://{proxy.endpoint}", *files, "put", "a", "1").returncode == 0) == (mistake == "none")
+        if mistake == "none":
+            assert proxy.check()["members"] == {url: USABLE}
+            with HoldingProxy(url, tmp_path / "tcp", "--tcp") as tcp:
+                assert problem(tcp, url) == problem(tcp, server.endpoint) == ""
+            Path(own.cert).unlink()
+            assert "server.pem" in problem(proxy, url)
+        elif mistake == "outdated ca":
+            Path(other.file).write_text(Path(ours.file).read_text())
+            assert "restart the proxy" in problem(proxy, url)
+        else:
+            assert "--cert" in problem(proxy, url)
+
+
+def test_ticket_holds_only_until_the_next_route_or_restart(server, tmp_path):
+    with HoldingProxy(server.endpoint, tmp_path) as proxy:
+        for event in (lambda: proxy.route(server.endpoint), proxy.restart):
+            ticket = proxy.check()["ticket"]
+            event()
+            assert "routed or restarted" in proxy.ask(f"held {ticket}")
+            assert not proxy.check()["held"]
+        ticket = proxy.check()["ticket"]
+        proxy.check()
+        assert proxy.ask(f"held {ticket}") == "ok"
+        proxy.restart()
+        state = proxy.check()
+        assert (state["route"], state["held"], state["serving"]) == ([server.endpoint], True, False)
+
+
+def test_route_during_a_check_expires_the_ticket_of_that_check(server, tmp_path):
+    with (
+        HoldingProxy(server.endpoint, tmp_path) as proxy,
+        socket.create_server(("127.0.0.1", 0)) as silent,
+        ThreadPoolExecutor() as pool,
+    ):
+        check = pool.submit(proxy.check, f"127.0.0.1:{silent.getsockname()[1]}")
+        with silent.accept()[0]:
+            assert proxy.ask(server.endpoint) == "ok"
+        assert "routed or restarted" in proxy.ask(f"held {check.result()['ticket']}")
+
+
+def test_route_during_the_drain_of_a_ticketed_hold_releases_the_clients(server, tmp_path):
+    with (
+        ThreadPoolExecutor() as pool,
+        closing(Proxy(server.endpoint)) as network,
+        HoldingProxy(network.endpoint, tmp_path, "--drain-timeout=3600") as proxy,
+        KeyValueClient(proxy.endpoint) as client,
+    ):
+        ticket = proxy.check()["ticket"]
+        client.revision()
+        network.stall_at(b"slow call")
+        pool.submit(client.put, b"slow call", b"1")
+        eventually(lambda: etcdctl(server.endpoint, "get", "slow call").stdout)
+        hold = pool.submit(proxy.ask, f"held {ticket}")
+        eventually(lambda: proxy.check()["held"])
+        proxy.route(server.endpoint)
+        assert "routed or restarted" in hold.result()
+        assert "A route has canceled the hold, so 1 running" in proxy.log_text()
+        assert etcdctl(proxy.endpoint, "put", "a", "1").returncode == 0
