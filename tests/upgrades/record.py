@@ -34,6 +34,7 @@ RECORDED_COMMITS = (
     "9cf9ee7",
     "7fdb9dd",
     "ec1356d",
+    "cacbc3b",
 )
 """The commits that users could have installed, and the commits between major changes."""
 MULTI_NODE_COMMITS = RECORDED_COMMITS[RECORDED_COMMITS.index("4289078") :]

@@ -27,7 +27,7 @@ from tests.upgrades.record_moves import MOVES, move_of
 from tests.upstream_tools import require_raft_extension
 
 pytestmark = pytest.mark.all
-VERSIONS = ["7fdb9dd", "ec1356d"]
+VERSIONS = ["7fdb9dd", "ec1356d", "cacbc3b"]
 STATES = PHASES | CRASHES
 
 
@@ -90,7 +90,9 @@ def test_export_of_an_earlier_version_resumes_and_still_owns_its_keys_and_leases
                 assert until(lambda: there.time_to_live(7).TTL == -1)
 
 
-@pytest.mark.parametrize("version", [VERSIONS[0], pytest.param(VERSIONS[1], marks=pytest.mark.release)])
+@pytest.mark.parametrize(
+    "version", [VERSIONS[0], *(pytest.param(each, marks=pytest.mark.release) for each in VERSIONS[1:])]
+)
 def test_rolling_replacement_continues_from_each_state_file_of_an_earlier_version(version, tmp_path):
     require_raft_extension()
     replace_and_roll_back(
@@ -105,6 +107,7 @@ def test_rolling_replacement_continues_from_each_state_file_of_an_earlier_versio
     [
         *product(["move-format-1"], ["reversing", "rolled-back"]),
         *(("move-routing" if each == "held" else "ec1356d-move", each) for each in MOVES),
+        *(pytest.param("cacbc3b-move", each, marks=() if each == "held" else pytest.mark.release) for each in MOVES),
     ],
 )
 def test_recorded_move_resumes_and_completes(name, phase, tmp_path, monkeypatch):
