@@ -125,6 +125,9 @@ class MirrorMember(Replica, Protocol):
     def forward_to(self, forwarder: Forwarder) -> None:
         """Set the object that this member uses to forward client writes to the source cluster."""
 
+    def count_calls(self) -> list[tuple[str, bool, int, int]]:
+        """Return the path of each RPC, whether it is a stream, and how many calls have started and ended."""
+
     def poll_forwarded_requests(self) -> int:
         """Return the number of unfinished requests that this member has forwarded to the source cluster.
 

@@ -38,7 +38,7 @@ def run_command(
     """
     if pid_file is not None:
         _end_orphan(pid_file, grace)
-    with _error_file() as stderr:
+    with output_file() as stderr:
         process = subprocess.Popen(
             command,
             shell=True,
@@ -57,7 +57,7 @@ def run_command(
             if is_canceled():  # An interrupted command can be harder to undo than a completed one, so it gets time.
                 deadline = min(deadline, time.monotonic() + grace)
             if time.monotonic() > deadline:
-                _kill_group(process.pid)
+                kill_group(process.pid)
                 process.wait()
                 reason = "was interrupted" if is_canceled() else "timed out"
                 raise MigrateError(f"the command {program_only(command)} {reason} and was killed")
@@ -69,7 +69,7 @@ def run_command(
             raise MigrateError(f"{failure}: {text}" if text else failure)
 
 
-def _error_file() -> BinaryIO:
+def output_file() -> BinaryIO:
     """Return a file instead of a pipe, which a daemon would keep open and which would kill it after our exit."""
     try:
         return TemporaryFile()
@@ -83,7 +83,7 @@ def _end_orphan(pid_file: Path, grace: float) -> None:
         pid = int(saved.partition(" ")[0])
         while _identity(pid) == saved:
             if time.monotonic() > deadline:
-                _kill_group(pid)
+                kill_group(pid)
                 return
             time.sleep(POLL_SECONDS)
 
@@ -97,6 +97,6 @@ def _identity(pid: int) -> str:
     return "" if state == b"Z" else f"{pid} {started} {boot}"
 
 
-def _kill_group(pid: int) -> None:
+def kill_group(pid: int) -> None:
     with suppress(ProcessLookupError):
         os.killpg(pid, signal.SIGKILL)

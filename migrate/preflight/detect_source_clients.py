@@ -137,7 +137,7 @@ class SourceUsage:
                 f"cluster{' (including clients that connect through the mirror)' * forwards}: {leases}"
             )
         if auth_enabled or target != NEW_MEMBER:  # Only a mirror without authentication can forward writes.
-            advice = f"Point these clients at {target} immediately after the cutover, or use --hold-command"
+            advice = f"Point these clients at {target} immediately after the cutover, or hold them with --proxy"
         elif forwards:
             advice = "Move these clients to the mirror before you cut over"
         else:
@@ -153,7 +153,9 @@ class SourceUsage:
                 format_count(sum(self.direct_requests.values()), "request"),
                 format_list(self.direct_requests),
             )
-            parts.append(f"clients with API version {versions} sent {requests} in {self.seconds:.0f} s")
+            parts.append(
+                f"clients with API version {versions} sent {requests} in {round(self.seconds) or self.seconds:g} s"
+            )
         return ", ".join(parts)
 
     def _leases(self) -> str:

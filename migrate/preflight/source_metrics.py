@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass, field
 from math import inf
 
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.remote_cluster.client import ClusterClient
+from pyetcd.remote_cluster.client import CLIENT_VERSION, ClusterClient
 from pyetcd.remote_cluster.metrics import samples
 
 from ..errors import MigrateError
@@ -18,6 +18,7 @@ from ..source.membership import list_members
 
 STARTED, HANDLED = "grpc_server_started_total", "grpc_server_handled_total"
 REQUESTS, SERVER_ID = "etcd_server_client_requests_total", "etcd_server_id"
+HEALTH_SERVICE, HEALTH_WATCH = "grpc.health.v1.Health", "HealthWatch"
 
 
 @dataclass(slots=True)
@@ -51,8 +52,25 @@ def _sums(page: bytes | None, metric: str, label: str, **only: str) -> Counter[s
     sums: Counter[str] = Counter()
     for sample in samples(page, metric):
         if label in sample.labels and only.items() <= sample.labels.items() and 0 < sample.value < inf:
-            sums[sample.labels[label]] += int(sample.value)
+            sums[_counted_name(sample.labels.get("grpc_service", ""), sample.labels[label])] += int(sample.value)
     return sums
+
+
+def _counted_name(service: str, method: str) -> str:
+    return HEALTH_WATCH if (service, method) == (HEALTH_SERVICE, "Watch") else method
+
+
+def local_counters(calls: Iterable[tuple[str, bool, int, int]]) -> Counters:
+    """Return the counters of a mirror from the result of its ``count_calls``."""
+    counters = Counters()
+    counters.requests[CLIENT_VERSION] = 1  # This entry shows that no proxy has replaced the clients' versions.
+    for path, is_stream, started, handled in calls:
+        method = _counted_name(*path.split("/")[1:])
+        counters.started[method] += started
+        counters.handled[method] += handled
+        counters.requests["unknown"] += started
+        counters.streams["unknown"] += started * is_stream
+    return counters
 
 
 class MemberMetrics:

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import time
+from dataclasses import replace
 from functools import partial
+from math import inf
 from typing import Any, Protocol
 
 from pyetcd.remote_cluster.recent_errors import ErrorTracker
@@ -17,8 +19,9 @@ from ..fencing.pause import raise_if_canceled
 from ..state.operation_mutex import OperationLock
 from ..state.state_file import StateFile
 from ..state.states import PRIMARY_STATES, State
+from ..switch.bypassing_clients import ACCEPT
 from ..switch.health import is_unavailable
-from ..switch.options import CutoverOptions, Direction
+from ..switch.options import PROXY_MAX_PAUSE, CutoverOptions, Direction
 from ..switch.preconditions import (
     REQUIRED_STATES,
     Inspection,
@@ -32,7 +35,8 @@ from ..switch.preconditions import (
     switch_conditions,
 )
 from ..switch.procedure import Switch
-from ..switch.remaining_clients import ACCEPT, review_completion
+from ..switch.remaining_clients import review_completion
+from ..switch.route_checks import dry_run_warnings, plan_route
 from ..switch.routing import Router
 from ..switch.sides import Side
 from ..switch.streams import Stream
@@ -45,6 +49,7 @@ SHUTDOWN_SECONDS = 14.0  # less than the shutdown timeout of the process
 SETTLE_SECONDS = 3.0  # how long to wait for transient blockers to clear
 RECOVERY_SECONDS = 15.0  # Tasks can need this long to retry after both clusters have become available again.
 POLL_SECONDS = 0.1
+WILL_VERIFY = Precondition(True, "the cutover will verify the data first, because there is no recent verification")
 
 
 class Target(Protocol):
@@ -59,6 +64,9 @@ class Target(Protocol):
 
     def readings(self) -> Readings | None:
         """Return None unless replication has begun. This method sends no request."""
+
+    def verify(self) -> None:
+        """Compare the target with the source, and save the result for ``readings``."""
 
     def inspect(self, switch: Direction, options: CutoverOptions) -> Inspection:
         """Run the checks that query the clusters. Checks that an unmet precondition prevents are left out."""
@@ -99,8 +107,11 @@ class CutoverCoordinator:
         - A step fails. The operation is then undone, unless it was committed.
         """
         options = self.router.with_saved_commands(CutoverOptions.from_request(request))
+        if options.proxy and "max_pause" not in request:
+            options = replace(options, max_pause=PROXY_MAX_PAUSE)
+        has_new_route = request.get("route_command") or request.get("proxy")
         is_repeated = (self._state_file.state in PRIMARY_STATES) == (switch == "cutover")
-        if is_repeated and request.get("route_command") and not request.get("dry_run") and self._has_failed_route():
+        if is_repeated and has_new_route and not request.get("dry_run") and self._has_failed_route():
             self.router.correct_route(options)
             return {**self._state_file.get(switch), "old_cluster": self._fence.describe_access()}
         steps = {"steps": with_routing(self.target.steps(options), options)} if switch == "cutover" else {}
@@ -109,25 +120,38 @@ class CutoverCoordinator:
         try:
             return self._switch(switch, options)
         except MigrateError as error:
-            if request.get("route_command") and (outcome := self.router.release_after_refusal(options)):
+            if has_new_route and (outcome := self.router.release_after_refusal(options)):
                 raise MigrateError(f"{error}. {outcome}") from error
             raise
 
     def _switch(self, switch: Direction, options: CutoverOptions) -> dict[str, Any]:
         # The periodic tasks hold the lock while they wait for an unavailable cluster.
-        require_all(self._wait_for_conditions(switch, options))
+        require_all(conditions := self._wait_for_conditions(switch, options))
+        if options.proxy:  # The result must not become too old while the command runs.
+            options = replace(options, verify_age=inf)
+        if WILL_VERIFY in conditions:
+            self.target.verify()
+            require_all(self._wait_for_conditions(switch, options))
         with self._lock.operation():
             require_all(self.conditions(switch, options))
             old, new, stream = self.target.switch_parts(options)
             blockers, warnings = self._inspect(switch, options, old, new)
             require_all([Precondition(False, text) for text in blockers])
-            report = Switch(switch, old, new, stream, options, self.router, self._lock).run()
+            with self.router.mutex:  # A retried route would invalidate the tickets of the plan.
+                plan, found = plan_route(switch, options, old, new)
+                require_all([Precondition(False, text) for text in found.blockers])
+                report = Switch(switch, old, new, stream, options, self.router, plan, self._lock).run()
         report = {**report, "old_cluster": self._fence.describe_access()}
-        warnings = list(dict.fromkeys([*warnings, *report.get("warnings", ())]))
+        warnings = list(dict.fromkeys([*warnings, *found.warnings, *report.get("warnings", ())]))
         return {**report, "warnings": warnings} if warnings else report
 
     def conditions(self, switch: Direction, options: CutoverOptions) -> list[Precondition]:
         return switch_conditions(switch, self._state_file.state, self.target.names, self.target.readings(), options)
+
+    def _operator_conditions(self, switch: Direction, options: CutoverOptions) -> list[Precondition]:
+        """Return the preconditions, but count those as met that the command will meet by itself."""
+        found = self.conditions(switch, options)
+        return [WILL_VERIFY if options.proxy and each.needs_verification else each for each in found]
 
     def _has_failed_route(self) -> bool:
         return self.router.is_pending and self._state_file.get("pending_route") == self._state_file.get("routing")
@@ -139,6 +163,11 @@ class CutoverCoordinator:
         old, new, _ = self.target.switch_parts(options)
         blockers, warnings = self._inspect(switch, options, old, new)
         clients = old.describe_clients(new.name) if switch == "cutover" else {"warnings": []}
+        route = plan_route(switch, options, old, new)[1]
+        if options.proxy and not route.blockers:
+            conditions = [*conditions, Precondition(True, f"every proxy can use {new.name}")]
+        blockers += route.blockers
+        warnings += [*route.warnings, *dry_run_warnings(options, old, new)]
         found = conditions_as_json([*conditions, *(Precondition(False, text) for text in blockers)])
         return {**found, **clients, "warnings": list(dict.fromkeys(warnings + clients["warnings"]))}
 
@@ -158,7 +187,10 @@ class CutoverCoordinator:
         run_or_retry_later(SAVE_STATE, self._state_file.save, self._errors)
         self.target.poll_health()
         began, seconds = time.monotonic(), SETTLE_SECONDS
-        while all_blockers_transient(found := self.conditions(switch, options)) and time.monotonic() < began + seconds:
+        while (
+            all_blockers_transient(found := self._operator_conditions(switch, options))
+            and time.monotonic() < began + seconds
+        ):
             can_save = not self._errors.stall_reason(SAVE_STATE)  # Waiting does not free a disk.
             if blocking_stalls(self._errors) and can_save and self._are_both_available():
                 seconds = RECOVERY_SECONDS
@@ -225,6 +257,9 @@ class CutoverCoordinator:
 
 def with_routing(steps: list[str], options: CutoverOptions) -> list[str]:
     checks, *others = steps
+    if options.proxy:
+        first = "hold the clients in the proxy, and undo the cutover if other clients remain"
+        return [checks, first, *others, "route the proxy to the primary, also after an undo"]
     hold = ["run --hold-command, and wait until the clients have left the source"] if options.hold_command else []
     route = ["run --route-command with the URLs of the primary, also after an undo"] if options.route_command else []
     return [checks, *hold, *others, *route]

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 SECRET_FIELDS = ("password", "passwords", "command", "undo", "hold_command", "route_command")
 """A user-supplied command can contain a password."""
-NOT_ROUTED = "the clients may still be held, because --route-command has not succeeded. Fix the cause, and check again"
+NOT_ROUTED = "the clients may still be held, because the last route has not succeeded. Fix the cause, and check again"
 SAVED_FIELDS: tuple[StateKey, ...] = ("cutover", "rollback", "failure", "warnings", "suspended")
 
 
@@ -64,6 +64,8 @@ def _fields(m: RunningMigration) -> Iterator[tuple[str, Any]]:
     yield from m.target_fields(state)
     yield "verify", None if m.verification is None else m.verification.status()
     yield "old_cluster", m.fence.describe_access() if state in PRIMARY_STATES else None
+    routing = m.state_file.get("routing")
+    yield "routed_by", routing and ("proxy" if "proxy" in routing else "command")
     yield "route_error", m.errors.stall_reason(ROUTE) or None
     yield "stands_still", m.errors.stalls() or None
     yield "last_error", m.errors.last or None

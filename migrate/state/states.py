@@ -16,7 +16,7 @@ A forced cutover and a one-time copy go directly to ``done``, because they canno
 from __future__ import annotations
 
 from enum import Enum
-from typing import Any, Literal, TypedDict
+from typing import Any, Literal, NotRequired, TypedDict
 
 from ..errors import MigrateError
 
@@ -74,6 +74,8 @@ class Routing(TypedDict):
     directory: str
     source: list[str]
     target: list[str]
+    proxy: NotRequired[str]  # With --proxy, both commands are empty.
+    proxy_hosts: NotRequired[str]
 
 
 class DestinationRecord(TypedDict, total=False):

@@ -9,6 +9,8 @@ from typing import Any, Literal, Self
 from ..errors import MigrateError
 
 Direction = Literal["cutover", "rollback"]
+PROXY_MAX_PAUSE = 5.0
+"""The default with --proxy. A client that renews a lease of ten seconds has at least six seconds left."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -25,6 +27,8 @@ class CutoverOptions:
     hold_command: str = ""
     route_command: str = ""
     directory: str = ""  # The working directory of the two preceding commands.
+    proxy: str = ""  # The --dir of etcd_proxy.py. It excludes the two commands.
+    proxy_hosts: str = ""
     accept_unfenced_clients: bool = False
     accept_renumbering: bool = False
     accept_auth_differences: bool = False  # This option and the next two apply only to a remote target.
@@ -32,6 +36,14 @@ class CutoverOptions:
     allow_shared_compaction: bool = False
     assume_source_lost: bool = False  # This option and the next apply only to a forced cutover.
     bump_revision: int = 0
+
+    @property
+    def holds_clients(self) -> bool:
+        return bool(self.hold_command or self.proxy)
+
+    @property
+    def routes_clients(self) -> bool:
+        return bool(self.route_command or self.proxy)
 
     @classmethod
     def from_request(cls, request: Mapping[str, Any]) -> Self:

@@ -35,11 +35,13 @@ class Precondition:
         met: Whether the precondition is met.
         text: A description with the relevant values. For an unmet precondition, the text also says what to do.
         transient: Whether a failure of this precondition may be temporary, so that a short wait can help.
+        needs_verification: Whether this precondition fails because the last verification is missing or too old.
     """
 
     met: bool
     text: str
     transient: bool = False
+    needs_verification: bool = False
 
 
 class Inspection(NamedTuple):
@@ -157,13 +159,17 @@ def lag_condition(subject: str, revisions: int, seconds: float, max_revisions: i
 
 
 def verification_conditions(last: dict[str, Any], options: CutoverOptions) -> Iterator[Precondition]:
+    is_due = "finished" not in last or time.time() - last["finished"] > options.verify_age
     if not last.get("passed"):
-        yield Precondition(False, f"no verification has passed: {VERIFY}")
+        yield Precondition(False, f"no verification has passed: {VERIFY}", needs_verification=is_due)
         return
     yield Precondition(True, "the last verification found no differences")
-    age = time.time() - last["finished"]
-    if age > options.verify_age:
-        yield Precondition(False, f"the last verification is more than {options.verify_age:.0f} s old: {VERIFY}")
+    if is_due:
+        yield Precondition(
+            False,
+            f"the last verification is more than {options.verify_age:.0f} s old: {VERIFY}",
+            needs_verification=True,
+        )
     else:
         yield Precondition(True, f"the last verification is at most {options.verify_age:.0f} s old")
 

@@ -18,7 +18,8 @@ from ..fencing.pause import Pause
 from ..state.operation_mutex import OperationLock
 from ..state.states import State
 from .options import CutoverOptions, Direction
-from .routing import Router
+from .route_checks import RoutePlan
+from .routing import Router, proxy_problem
 from .sides import Side
 from .streams import Stream
 
@@ -37,10 +38,11 @@ class Switch:
         stream: Stream,
         options: CutoverOptions,
         router: Router,
+        plan: RoutePlan,
         lock: OperationLock,
     ) -> None:
         self.direction, self.old, self.new, self.stream, self.options = direction, old, new, stream, options
-        self._router, self._lock = router, lock
+        self._router, self._plan, self._lock = router, plan, lock
         self._state_file, self._errors = router.state_file, router.errors
         self.pause = Pause(options.max_pause, lock, [*old.connections, *new.connections], stream.stall_reason)
         self.report: dict[str, Any] = {}
@@ -70,6 +72,8 @@ class Switch:
             self.reverse()
             self.route()
         self.finish()
+        if problem := proxy_problem(self._state_file):
+            self._failures.append(f"However, {problem}")
         if self._failures:
             outcome = f"the {self.direction} was committed, so {self.new.name} is the primary"
             raise MigrateError(". ".join([outcome, *self._failures]))
@@ -103,14 +107,13 @@ class Switch:
     # -- the pause ---------------------------------------------------------------------------------------------------
 
     def hold(self) -> None:
-        source, target = (self.old, self.new) if self.direction == "cutover" else (self.new, self.old)
-        self._router.hold(self.options, source.urls, target.urls, self.pause)
-        if self.options.hold_command:
+        self._router.hold(self.options, self._plan, self.pause)
+        self.new.pause_forwarding(self.pause)  # Forwarded writes would look as if they bypassed the hold.
+        if self.options.holds_clients:
             self._warnings += self.old.wait_until_clients_left(self.pause)
 
     def fence(self) -> None:
         self.pause.check()
-        self.new.pause_forwarding(self.pause)
         self.old.block_writes(self.pause)
 
     def drain(self) -> None:
@@ -181,7 +184,7 @@ class Switch:
     def route(self) -> None:
         if problem := self._router.try_route():
             self._failures.append(problem[0].upper() + problem[1:])
-        elif self.options.hold_command:
+        elif self.options.holds_clients:
             self.report["hold_ms"] = self.pause.milliseconds
 
     def finish(self) -> None:

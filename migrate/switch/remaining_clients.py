@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import time
-from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import closing, suppress
 from dataclasses import dataclass
@@ -13,7 +12,7 @@ from typing import Any
 from weakref import finalize
 
 from pyetcd.pb import kv_pb2 as kvpb
-from pyetcd.remote_cluster.client import CLIENT_VERSION, ClusterClient
+from pyetcd.remote_cluster.client import ClusterClient
 from pyetcd.remote_cluster.errors import SourceCompacted
 from pyetcd.remote_cluster.leases import describe_leases, lease_ids
 from pyetcd.remote_cluster.recent_errors import EXPECTED_ERRORS, describe_error
@@ -35,18 +34,14 @@ from ..preflight.detect_source_clients import (
     count_requests,
     observe_usage,
 )
-from ..preflight.source_metrics import Counters, MemberMetrics
+from ..preflight.forwarded_requests import ForwardingLog
+from ..preflight.source_metrics import MemberMetrics
 from ..source.membership import address_of, read_members
+from .bypassing_clients import ACCEPT, RENEWAL, HoldCheck, new_renewal_streams, not_checked, open_calls
 from .options import CutoverOptions
 from .preconditions import Inspection
 
-ACCEPT = "To accept lost writes and locks with two holders, pass --accept-unfenced-clients"
-REMEDY = f"Hold these clients with --hold-command and --route-command, or stop them first. {ACCEPT}"
-RENEWAL = "LeaseKeepAlive"
-OTHER_STREAMS = ("Watch", "Snapshot", "Observe", "RangeStream")
-WRITES = ("Put", "Txn", "DeleteRange", "LeaseGrant", "LeaseRevoke")
-POLL_SECONDS = 0.02
-READER_SECONDS = 0.3  # How long the pause waits for clients that the fence makes harmless.
+REMEDY = f"Hold these clients with --proxy or --hold-command, or stop them first. {ACCEPT}"
 LEAK_SECONDS, HOLD_LEAK_SECONDS, ROOT_LEAK_SECONDS = 0.1, 0.4, 1.0
 """How long the pause looks for writes that pass an unproven fence, bypass the hold, or come from root."""
 BUSY_SECONDS = 30.0
@@ -85,6 +80,7 @@ class RemainingClients:
         options: CutoverOptions,
         prefix: bytes = b"",
         forwarded_renewals: Callable[[], int] | None = None,
+        forwarding_log: ForwardingLog | None = None,
     ) -> None:
         self.name, self.prefix = name, prefix
         self.leak_seconds = LEAK_SECONDS if options.fence == "command" else 0.0
@@ -92,14 +88,15 @@ class RemainingClients:
         self._options = options
         self._forwards = forwarded_renewals is not None
         self._own_renewals = forwarded_renewals or (lambda: 0)
+        self._forwarding_log = forwarding_log or ForwardingLog()
         self._metrics: MemberMetrics | None = None
         self._tolerates_readers = False
 
     # -- before the switch -------------------------------------------------------------------------------------------
 
     def review(self) -> Inspection:
-        if self._options.hold_command:
-            return Inspection([], list(self._check_addresses()))
+        if self._options.holds_clients:
+            return Inspection([], [] if self._options.proxy else list(self._check_addresses()))
         found = Inspection([], [])
         try:
             if self._options.fence == "auth":
@@ -119,8 +116,14 @@ class RemainingClients:
             return {"warnings": [not_checked(self.name, describe_error(error))]}
         fence = self._options.fence
         warnings = usage.cutover_warnings(fence, auth_enabled=has_auth, forwards=self._forwards, target=target)
-        is_reviewed = self._options.hold_command or (fence == "auth" and self._fenced_ranges == [])
+        is_reviewed = self._options.holds_clients or (fence == "auth" and self._fenced_ranges == [])
         return {"warnings": [] if is_reviewed else warnings, "usage": usage.as_dict()}
+
+    def shortest_renewed_ttl(self) -> int:
+        with suppress(*EXPECTED_ERRORS):
+            usage = self._activity.usage
+            return min((each.ttl for each in (*usage.renewed_leases, *usage.possibly_renewed_leases)), default=0)
+        return 0
 
     def _review_open_cluster(self, found: Inspection) -> None:
         activity, fence = self._activity, f"'--fence {self._options.fence}'"
@@ -194,15 +197,20 @@ class RemainingClients:
 
     @cached_property
     def _activity(self) -> Activity:
-        cluster, began = self._cluster, self._cluster.revision()
-        usage = observe_usage(cluster, own_watches=1, own_renewals=self._own_renewals)
+        cluster = self._cluster
+        with self._forwarding_log.observe() as forwarded:
+            began = cluster.revision()
+            usage = observe_usage(cluster, own_watches=1, own_renewals=self._own_renewals)
+            ended = cluster.revision()
         has_stream, written = RENEWAL in usage.direct_streams, set[bytes]()
         is_direct = not self._forwards or bool(usage.direct_requests)  # Otherwise, the mirror has sent everything.
         with suppress(SourceCompacted):
-            history = written_keys(cluster, self.prefix, began, cluster.revision()) if is_direct else ()
-            written.update(key for _, keys in islice(history, MAX_TRANSACTIONS) for key in keys)
+            history = written_keys(cluster, self.prefix, began, ended) if is_direct else ()
+            direct = (keys for revision, keys in history if revision not in forwarded.revisions)
+            written.update(key for keys in islice(direct, MAX_TRANSACTIONS) for key in keys)
+        written -= forwarded.lock_keys
         certain = usage.renewed_leases if is_direct or has_stream else []
-        renewed = self._keys_of([each.id for each in certain])
+        renewed = self._keys_of([each.id for each in certain if has_stream or int(each.id, 16) not in forwarded.leases])
         uncertain = [each.id for each in usage.possibly_renewed_leases]
         may_renew = has_stream and bool(self._keys_of(uncertain) if self.prefix else lease_ids(cluster))
         return Activity(usage, written, renewed, bool(renewed) or may_renew)
@@ -214,7 +222,7 @@ class RemainingClients:
     # -- during the hold ---------------------------------------------------------------------------------------------
 
     def prepare_hold(self) -> None:
-        if self._options.hold_command and not self.prefix:
+        if self._options.holds_clients and not self.prefix:
             self._metrics = MemberMetrics(self._cluster)
             finalize(self, self._metrics.close)
             self._metrics.read()  # The pause must not wait for a member without metrics.
@@ -229,23 +237,15 @@ class RemainingClients:
             self.leak_seconds = LEAK_SECONDS
         if (metrics := self._metrics) is None:
             return [not_checked(self.name, "its metrics also count the clients of other prefixes")]
-        began, patience, readings = pause.seconds, pause.remaining / 2, [metrics.read()]
-        while True:
-            pause.sleep(POLL_SECONDS)
-            readings = [readings[-1], metrics.read()]
-            counted, waited = count_requests(readings, 1, self._own_renewals()), pause.seconds - began
-            usage = SourceUsage(seconds=waited, members=metrics.member_count, **counted)
-            is_writing = usage.observed_members and all(_open_calls(each, *WRITES) for each in readings)
-            warnings = [not_checked(self.name, reason)] if (reason := usage.blind_spot(self.name)) else []
-            if not (usage.has_clients or is_writing):
-                return warnings
-            problem = f"clients still use {self.name} after --hold-command ({usage.activity() or 'running writes'})"
-            is_harmless = self._tolerates_readers and RENEWAL not in usage.direct_streams
-            if is_harmless or self._options.accept_unfenced_clients:
-                if waited > min(READER_SECONDS, patience):
-                    return [*warnings, f"Some {problem}. Point them at the new primary"]
-            elif waited > patience:
-                raise MigrateError(f"{problem}. Stop the clients that bypass the hold. {ACCEPT}")
+        check = HoldCheck(
+            self.name,
+            self._options,
+            metrics.read,
+            members=metrics.member_count,
+            own_streams=lambda: (1, self._own_renewals()),
+            tolerates_readers=self._tolerates_readers,
+        )
+        return check.run(pause)
 
 
 def review_completion(
@@ -266,7 +266,7 @@ def review_completion(
             while True:
                 own = forwarded_renewals()
                 readings.append(metrics.read())
-                has_stream &= _open_calls(readings[-1], RENEWAL) > own
+                has_stream &= open_calls(readings[-1], RENEWAL) > own
                 if not readings[-1] or time.monotonic() >= began + (limit if has_stream else seconds):
                     break
                 time.sleep(0.13)  # The interval differs from that of the migration's own renewals.
@@ -274,7 +274,7 @@ def review_completion(
         return Inspection([], [not_checked(name, describe_error(error))])
     usage = SourceUsage(seconds=seconds, members=metrics.member_count, **count_requests(readings, 0, own))
     found = Inspection([], [not_checked(name, reason)] if (reason := usage.blind_spot(name)) else [])
-    if leases and usage.observed_members and (has_stream or _single_renewals(readings)):
+    if leases and usage.observed_members and (has_stream or new_renewal_streams(readings)):
         found.blockers.append(
             f"clients still renew leases in {name}, so they would keep locks that others can take in the new primary"
         )
@@ -286,25 +286,6 @@ def review_completion(
     return found
 
 
-def not_checked(name: str, reason: str) -> str:
-    return f"The clients of {name} were not checked: {reason}"
-
-
 def _has(key_range: tuple[bytes, bytes], key: bytes) -> bool:
     start, end = key_range
     return key == start or (key > start and (end == b"\0" or key < end))
-
-
-def _open_calls(reading: dict[str, Counters], *methods: str) -> int:
-    return sum(each.started[method] - each.handled[method] for each in reading.values() for method in methods)
-
-
-def _single_renewals(readings: list[dict[str, Counters]]) -> bool:
-    """Return whether clients have opened a stream for each renewal, as the JSON gateway does."""
-    for member in readings[0].keys() & readings[-1].keys():
-        first, last = readings[0][member], readings[-1][member]
-        streams: Counter[str] = last.streams - first.streams
-        started = last.started - first.started
-        if streams.total() - streams[CLIENT_VERSION] > sum(started[each] for each in OTHER_STREAMS):
-            return True
-    return False

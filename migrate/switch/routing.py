@@ -1,4 +1,4 @@
-"""Run the operator's commands that hold the clients and route them to the primary.
+"""Hold the clients and route them to the primary, with etcd_proxy.py or with the operator's commands.
 
 The state file has the entry "pending_route" from before the hold until a route has succeeded. Whoever finds that entry
 routes the clients to the primary that the same file names, so an undo and a crash need no logic of their own.
@@ -20,12 +20,43 @@ from ..errors import MigrateError
 from ..fencing.pause import Pause
 from ..fencing.run_fence_command import run_command
 from ..state.state_file import StateFile
-from ..state.states import PRIMARY_STATES, Routing
+from ..state.states import PRIMARY_STATES, Routing, State
 from .options import CutoverOptions
+from .proxy_control import Proxies
+from .route_checks import RoutePlan, check_current_route, missing_programs
 
 ROUTE_SECONDS = 30.0
 GRACE_SECONDS = 3.0  # How long a command may continue after an interrupt.
 RETRY_SECONDS = 1.0
+
+
+def proxy_problem(state_file: StateFile) -> str:
+    """Return why a proxy of the last switch cannot use the primary, or "". An unfinished route is not checked."""
+    routing: Routing | None = state_file.get("routing")
+    if not routing or "proxy" not in routing or state_file.get("pending_route") or state_file.state is State.DONE:
+        return ""
+    return check_current_route(_proxies(routing), _primary_urls(routing, state_file))
+
+
+def _proxies(routing: Routing) -> Proxies:
+    return Proxies(routing["proxy"], routing["proxy_hosts"])
+
+
+def _primary_urls(routing: Routing, state_file: StateFile) -> list[str]:
+    return routing["target"] if state_file.state in PRIMARY_STATES else routing["source"]
+
+
+def _routing(options: CutoverOptions, source: Sequence[str], target: Sequence[str]) -> Routing:
+    routing = Routing(
+        hold_command=options.hold_command,
+        route_command=options.route_command,
+        directory=options.directory or os.getcwd(),
+        source=list(source),
+        target=list(target),
+    )
+    if options.proxy:
+        routing["proxy"], routing["proxy_hosts"] = options.proxy, options.proxy_hosts
+    return routing
 
 
 class Router:
@@ -44,34 +75,36 @@ class Router:
     def with_saved_commands(self, options: CutoverOptions) -> CutoverOptions:
         """Return the options with the commands of the last switch, unless the options have a route of their own."""
         saved: Routing | None = self.state_file.get("pending_route") or self.state_file.get("routing")
+        if options.proxy and (options.hold_command or options.route_command):
+            raise MigrateError("--proxy replaces --hold-command and --route-command; pass either the proxy or commands")
+        if options.proxy_hosts and not options.proxy:
+            raise MigrateError("--proxy-hosts requires --proxy, which names the proxy's directory on those machines")
         if options.hold_command and not options.route_command:
             raise MigrateError("--hold-command requires --route-command, which lets the held clients continue")
-        if options.route_command or saved is None:
+        if options.routes_clients or saved is None:
             return options
         return replace(
             options,
             hold_command=saved["hold_command"],
             route_command=saved["route_command"],
             directory=saved["directory"],
+            proxy=saved.get("proxy", ""),
+            proxy_hosts=saved.get("proxy_hosts", ""),
         )
 
-    def hold(self, options: CutoverOptions, source: Sequence[str], target: Sequence[str], pause: Pause) -> None:
-        if not options.route_command:
+    def hold(self, options: CutoverOptions, plan: RoutePlan, pause: Pause) -> None:
+        if not options.routes_clients:
             return
-        routing = Routing(
-            hold_command=options.hold_command,
-            route_command=options.route_command,
-            directory=options.directory or os.getcwd(),
-            source=list(source),
-            target=list(target),
-        )
+        routing = _routing(options, plan.source, plan.target)
         self.state_file.save(pending_route=routing)
-        if options.hold_command:
-            try:
+        try:
+            if options.proxy:
+                _proxies(routing).hold(plan.tickets, pause.remaining, pause.is_canceled)
+            elif options.hold_command:
                 self._run(routing, options.hold_command, pause.remaining, pause.is_canceled)
-            except MigrateError as error:
-                limit = " to finish within --max-pause" if pause.remaining < 0 else ""
-                raise MigrateError(f"--hold-command failed{limit}: {error}") from None
+        except MigrateError as error:
+            limit = " to finish within --max-pause" if pause.remaining < 0 else ""
+            raise MigrateError(f"{'the hold' if options.proxy else '--hold-command'} failed{limit}: {error}") from None
 
     def commit_record(self) -> dict[str, Any]:
         return {"routing": self.state_file.get("pending_route")}
@@ -81,25 +114,36 @@ class Router:
         with self.mutex:
             saved = self.state_file.get("routing")
             failed = self.state_file.get("pending_route") or saved
-            routing: Routing = failed.copy()
-            routing["hold_command"] = options.hold_command or routing["hold_command"]
-            routing["route_command"] = options.route_command
-            routing["directory"] = options.directory or routing["directory"]
+            if problem := self._review_correction(options, failed):
+                raise MigrateError(problem)
+            hold_command = "" if options.proxy else options.hold_command or failed["hold_command"]
+            options = replace(options, hold_command=hold_command, directory=options.directory or failed["directory"])
+            routing = _routing(options, failed["source"], failed["target"])
             self.state_file.save(routing=routing if failed == saved else saved, pending_route=routing)
             if problem := self.try_route():
                 raise MigrateError(problem)
+
+    def _review_correction(self, options: CutoverOptions, failed: Routing) -> str:
+        if options.proxy and options.proxy != failed.get("proxy"):  # Another proxy may belong to another cluster.
+            return (
+                f"the failed route did not use --proxy {options.proxy}. To release its clients, repeat its --proxy, or "
+                "pass a working --route-command"
+            )
+        return "; ".join(missing_programs(options))
 
     def release_after_refusal(self, options: CutoverOptions) -> str:
         """Use the corrected route command of a refused switch for clients that are still held. Return the outcome."""
         with self.mutex:
             failed = self.state_file.get("pending_route")
-            if failed is None or options.route_command in ("", failed["route_command"]):
+            given = options.route_command, options.proxy_hosts
+            if failed is None or given == (failed["route_command"], failed.get("proxy_hosts", "")):
                 return ""
             try:
                 self.correct_route(options)
             except MigrateError as error:
                 return f"In addition, {error}"
-            return f"The new --route-command has routed the clients to the current primary ({self._primary(failed)})"
+            flag = "--proxy-hosts" if options.proxy else "--route-command"
+            return f"The new {flag} has routed the clients to the current primary ({self._primary(failed)})"
 
     def try_route(self) -> str:
         """Route the clients if that is due, and return the reason for a failure, or ""."""
@@ -117,18 +161,26 @@ class Router:
                 return
             try:
                 if routing is not self._routed:
-                    self._run(routing, routing["route_command"], ROUTE_SECONDS)
+                    self._send_route(routing)
             except (MigrateError, OSError) as error:
+                cause = "" if "proxy" in routing else "--route-command failed: "
+                flag = "--proxy-hosts" if routing.get("proxy_hosts") else "--route-command"
                 raise MigrateError(
-                    f"the clients are not routed to the primary ({self._primary(routing)}), because --route-command "
-                    f"failed: {describe_error(error)}. The route is retried. Fix the cause, or repeat the last cutover "
-                    "or rollback with another --route-command"
+                    f"the clients are not routed to the primary ({self._primary(routing)}), because {cause}"
+                    f"{describe_error(error)}. The route is retried. Fix the cause, or repeat the last cutover or "
+                    f"rollback with another {flag}"
                 ) from None
             self._routed = routing
             self.errors.attempt(SAVE_STATE, lambda: self.state_file.save(pending_route=None))
 
+    def _send_route(self, routing: Routing) -> None:
+        if "proxy" in routing:
+            _proxies(routing).route(self._primary(routing), ROUTE_SECONDS)
+        else:
+            self._run(routing, routing["route_command"], ROUTE_SECONDS)
+
     def _primary(self, routing: Routing) -> str:
-        return ",".join(routing["target"] if self.state_file.state in PRIMARY_STATES else routing["source"])
+        return ",".join(_primary_urls(routing, self.state_file))
 
     def _run(
         self, routing: Routing, command: str, seconds: float, is_canceled: Callable[[], bool] = lambda: False

@@ -22,6 +22,7 @@ from ..state.states import State
 from .options import CutoverOptions
 from .preconditions import Inspection
 from .remaining_clients import REMEDY, RemainingClients, written_keys
+from .voters import Voter, find_voters
 
 EXPIRY_WAIT_SECONDS = 5.0  # longer than a lease in its last second takes to be revoked
 RENEW_BELOW_SECONDS = 30.0
@@ -47,6 +48,9 @@ class Side:
     def urls(self) -> Sequence[str]:
         raise NotImplementedError
 
+    def voters(self) -> list[Voter]:
+        raise NotImplementedError
+
     def revision(self) -> int:
         raise NotImplementedError
 
@@ -68,6 +72,10 @@ class Side:
     def describe_clients(self, target: str) -> dict[str, Any]:
         """Return the fields ``warnings`` and ``usage`` of a dry run."""
         return {"warnings": []}
+
+    def shortest_renewed_ttl(self) -> int:
+        """Return the shortest granted TTL among the leases that clients may be renewing, or 0."""
+        return 0
 
     def describe_fence(self) -> dict[str, Any]:
         return {}
@@ -126,6 +134,9 @@ class RemoteSide(Side):
         client = self._client
         return [client.for_endpoint(each).url for each in dict.fromkeys([*client.endpoints, client.endpoint])]
 
+    def voters(self) -> list[Voter]:
+        return find_voters(self._client)
+
     def revision(self) -> int:
         return self._client.revision()
 
@@ -174,6 +185,9 @@ class EtcdSide(RemoteSide):
 
     def describe_clients(self, target: str) -> dict[str, Any]:
         return self._clients.describe(target)
+
+    def shortest_renewed_ttl(self) -> int:
+        return self._clients.shortest_renewed_ttl()
 
     def claim(self) -> None:
         lock = self._active.migration_lock
@@ -253,7 +267,7 @@ class KineSide(RemoteSide):
     ) -> None:
         super().__init__("the source", active, options, "command" if options.fence == "command" else "none")
         self._lag = lag
-        self._stops_clients = options.hold_command or self._kind == "command" or (forwards and options.fence == "none")
+        self._stops_clients = options.holds_clients or self._kind == "command" or (forwards and options.fence == "none")
         self._written_at = 0.0
 
     def describe_clients(self, target: str) -> dict[str, Any]:

@@ -65,10 +65,10 @@ class MirrorTarget:
         make_fence(self._fence.source, self._state_file, options.fence, options.command)
         if self._fence.source.is_kine:
             return list(KINE_STEPS)
-        if options.fence == "none" and not (options.hold_command or (self.replication and self.replication.forwards)):
+        if options.fence == "none" and not (options.holds_clients or (self.replication and self.replication.forwards)):
             raise MigrateError(
-                "'--fence none' requires --forward-writes or --hold-command, because nothing else would pause the "
-                "clients. Choose a different --fence value, or restart 'pyetcd migrate start' with --forward-writes"
+                "'--fence none' requires --forward-writes, --proxy or --hold-command, because nothing else would pause "
+                "the clients. Choose a different --fence value, or restart 'pyetcd migrate start' with --forward-writes"
             )
         return cutover_steps(options.fence)
 
@@ -95,6 +95,10 @@ class MirrorTarget:
             errors=replication.errors,
         )
 
+    def verify(self) -> None:
+        assert self.verification is not None
+        self.verification.run()
+
     def inspect(self, switch: Direction, options: CutoverOptions) -> Inspection:
         replication, state = self.replication, self._state_file.state
         if replication is None or replication.health.source_problems:
@@ -118,14 +122,20 @@ class MirrorTarget:
         assert replication is not None  # Otherwise, a precondition would have failed.
         if self._state_file.state is State.REVERSING:
             old_cluster = RemoteSide("the old cluster", self._fence, options, "none")
-            return MemberSide(replication, self._client_urls), old_cluster, FromMember(replication, options)
+            return MemberSide(replication, self._client_urls, options), old_cluster, FromMember(replication, options)
         stream, lag = ToMember(replication), replication.replicator.lag
-        member = MemberSide(replication, self._client_urls, stream.remaining_ttls)
+        member = MemberSide(replication, self._client_urls, options, stream.remaining_ttls)
         if replication.source.is_kine:
             assert lag is not None
             return KineSide(self._fence, options, lag, forwards=replication.forwards), member, stream
         forwarded = replication.forwarder.count_streams if replication.forwards else None
-        clients = RemainingClients("the source", replication.source, options, forwarded_renewals=forwarded)
+        clients = RemainingClients(
+            "the source",
+            replication.source,
+            options,
+            forwarded_renewals=forwarded,
+            forwarding_log=replication.forwarder.log,
+        )
         return EtcdSide(self._fence, options, clients, replication.replicator.leases.source_ids), member, stream
 
     def replicated_leases(self) -> list[int]:

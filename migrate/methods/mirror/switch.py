@@ -13,11 +13,14 @@ from ...compare.hashes import compare_hashes
 from ...engine.engine import Engine
 from ...errors import MigrateError
 from ...fencing.pause import Pause
+from ...preflight.source_metrics import local_counters
 from ...source.compaction_sync import sync_compaction
 from ...state.states import PRIMARY_STATES, State
+from ...switch.bypassing_clients import HoldCheck
 from ...switch.options import CutoverOptions
 from ...switch.sides import Side, renew_expiring
 from ...switch.streams import EngineStream, Stream
+from ...switch.voters import Voter
 from .replication_direction import Replication
 
 HASH_SECONDS = 0.25
@@ -47,9 +50,13 @@ class MemberSide(Side):
     name = "the new member"
 
     def __init__(
-        self, replication: Replication, urls: Sequence[str], remaining_ttls: Callable[[], dict[int, float]] = dict
+        self,
+        replication: Replication,
+        urls: Sequence[str],
+        options: CutoverOptions,
+        remaining_ttls: Callable[[], dict[int, float]] = dict,
     ) -> None:
-        self._urls = urls
+        self._urls, self._options = urls, options
         self._replication, self._member = replication, replication.member
         self._remaining_ttls = remaining_ttls
 
@@ -59,6 +66,17 @@ class MemberSide(Side):
 
     def revision(self) -> int:
         return self._member.revision
+
+    def voters(self) -> list[Voter]:
+        return [Voter(f"{self._member.status().header.member_id:x}", url) for url in self._urls]
+
+    def shortest_renewed_ttl(self) -> int:
+        return min(self._member.leases().values(), default=0)
+
+    def wait_until_clients_left(self, pause: Pause) -> list[str]:
+        if not self._options.proxy or self._replication.forwards:  # A forwarding mirror keeps serving its clients.
+            return []
+        return HoldCheck(self.name, self._options, lambda: {"": local_counters(self._member.count_calls())}).run(pause)
 
     def pause_forwarding(self, pause: Pause) -> None:
         if self._replication.forwards:  # Forwarded writes use the migration's credentials, so they pass a fence.

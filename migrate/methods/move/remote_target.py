@@ -70,6 +70,9 @@ class RemoteTarget:
             errors=link.errors,
         )
 
+    def verify(self) -> None:
+        self._verification.run()
+
     def inspect(self, switch: Direction, options: CutoverOptions) -> Inspection:
         link, engine = self._link, self._link.engine
         if link.state_file.state is not REQUIRED_STATES[switch] or engine is None or blocking_stalls(link.errors):

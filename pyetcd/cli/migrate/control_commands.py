@@ -13,8 +13,10 @@ from pathlib import Path
 from typing import Any
 
 from pyetcd.cli.migrate.find_migration import (
+    PROXY_HINT,
     command_for,
     find_migration,
+    recover_after_exit,
     remove_leftover_fence,
     retry_while_starting,
     send_with_retry,
@@ -32,8 +34,13 @@ FAILED = 1
 INTERRUPTED = 130
 MAX_BUMP = 1 << 60
 RESTART = ". Run its 'pyetcd migrate start' command again, even if one cluster is lost, and then repeat this command"
-ROUTING_OPTIONS = ("hold_command", "route_command")
-CUTOVER_OPTIONS = ("fence", "command", "undo", "max_lag", "max_lag_seconds", "verify_age", "max_pause")
+ROUTING_OPTIONS = {
+    "hold_command": "a shell command",
+    "route_command": "a shell command",
+    "proxy": "the --dir of etcd_proxy.py",
+    "proxy_hosts": "the machines that run a proxy",
+}
+CUTOVER_OPTIONS = ("fence", "command", "undo", "max_lag", "max_lag_seconds", "verify_age")
 
 
 def run_control_command(args: argparse.Namespace) -> int:
@@ -69,11 +76,15 @@ class _Interrupted(Exception):
 
 
 def _send_switch(args: argparse.Namespace, data_dir: Path, options: dict[str, Any]) -> dict[str, Any]:
-    for name in ROUTING_OPTIONS:
-        if (command := getattr(args, name)) is not None and not command.strip():
-            raise MigrateError(f"--{name.replace('_', '-')} is empty; pass a shell command, or omit the option")
+    for name, expected in ROUTING_OPTIONS.items():
+        if (value := getattr(args, name)) is not None and not value.replace(",", "").strip():
+            raise MigrateError(f"--{name.replace('_', '-')} is empty; pass {expected}, or omit the option")
+    if args.max_pause is not None:
+        options = {**options, "max_pause": args.max_pause}
     if commands := _if_set(args, *ROUTING_OPTIONS):
         options = {**options, **commands, "directory": os.getcwd()}
+    if args.proxy and not args.proxy_hosts:
+        options["proxy"] = os.path.abspath(args.proxy)
     if args.dry_run or args.check:
         return send_with_retry(data_dir, args.verb, dry_run=True, **options)
     was_interrupted = False
@@ -86,6 +97,9 @@ def _send_switch(args: argparse.Namespace, data_dir: Path, options: dict[str, An
     try:
         request = partial(send_switch, data_dir, args.verb, on_interrupt, **options)
         return retry_while_starting(data_dir, request, at_most_once=True)
+    except RequestInterrupted:
+        recover_after_exit(data_dir)
+        raise
     except MigrateError as error:
         if was_interrupted and not isinstance(error, NotRunning):
             raise _Interrupted(error) from None
@@ -115,10 +129,22 @@ def _status(args: argparse.Namespace, data_dir: Path) -> int:
         watch(partial(_read_status, data_dir), MigrationRenderer(), args.json)
     else:
         status = _read_status(data_dir)
+        if problem := _check_proxies(data_dir):
+            status["route_error"] = problem
         _print(args, status, partial(reports.format_status, status, terminal=sys.stdout.isatty()))
         if "route_error" in status:
             return FAILED
     return 0
+
+
+def _check_proxies(data_dir: Path) -> str:
+    if not (before := StateFile(data_dir)).get("routing"):
+        return ""
+    from pyetcd.migrate.switch.routing import proxy_problem
+
+    problem, after = proxy_problem(before), StateFile(data_dir)
+    has_switched = after.state is not before.state or after.get("pending_route")
+    return "" if has_switched else problem
 
 
 def _read_status(data_dir: Path) -> dict[str, Any]:
@@ -132,7 +158,8 @@ def _read_status(data_dir: Path) -> dict[str, Any]:
 def _verify(args: argparse.Namespace, data_dir: Path) -> int:
     with show_progress(lambda: verify_progress(send_command(data_dir, "status", timeout=30))):
         outcome = send_with_retry(data_dir, "verify", restart=args.restart)
-    advice = f"\nNext, check the cutover: {command_for('cutover --dry-run', data_dir)}" if outcome["passed"] else ""
+    dry_run = command_for("cutover --dry-run", data_dir)
+    advice = f"\nNext, check the cutover: {dry_run}\n{PROXY_HINT}" if outcome["passed"] else ""
     _print(args, outcome, lambda: reports.format_verification_result(outcome, terminal=sys.stdout.isatty()) + advice)
     return 0 if outcome["passed"] else FAILED
 
@@ -141,7 +168,9 @@ def _check_force_options(args: argparse.Namespace) -> None:
     if not args.force and (args.assume_source_lost or args.bump_revision or args.mark_compacted):
         raise MigrateError("--assume-source-lost, --bump-revision and --mark-compacted require --force")
     if args.force and _if_set(args, *ROUTING_OPTIONS):
-        raise MigrateError("cannot use --hold-command or --route-command with --force; route the clients afterward")
+        raise MigrateError(
+            "cannot use --proxy, --hold-command or --route-command with --force; route the clients afterward"
+        )
     if not 0 <= args.bump_revision <= MAX_BUMP:
         raise MigrateError(f"invalid --bump-revision {args.bump_revision}: expected a number from 1 to {MAX_BUMP}")
     if bool(args.bump_revision) != args.mark_compacted:
@@ -231,7 +260,7 @@ def _remote_target(data_dir: Path) -> str:
 
 
 def _rollback(args: argparse.Namespace, data_dir: Path) -> int:
-    limits = {"max_lag": args.max_lag, "max_pause": args.max_pause}
+    limits = {"max_lag": args.max_lag}
     result = _send_switch(args, data_dir, limits | _if_set(args, "fence", "command", "undo", *CONSENTS))
     if args.dry_run or args.check:
         return _print_dry_run(args, result)

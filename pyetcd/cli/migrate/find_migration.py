@@ -14,6 +14,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
+from pyetcd.launch.polling import poll
 from pyetcd.migrate.errors import MigrateError
 from pyetcd.migrate.fencing.unblock_source_after_crash import leftover_fence_message, unfence_source
 from pyetcd.migrate.runner.control_socket import SOCKET_NAME, NotRunning, RequestInterrupted, send_command
@@ -22,6 +23,8 @@ from pyetcd.migrate.state.states import PRIMARY_STATES, State
 
 START_SECONDS = 60.0  # The maximum wait for a response from the process that holds the directory.
 PAUSE_SECONDS = 0.05
+EXIT_SECONDS = 2.0  # A killed process can close its sockets before it releases the directory.
+PROXY_HINT = "If the clients use etcd_proxy.py, add --proxy DIR to the cutover, so that their requests only wait."
 PendingRequest = Callable[[], dict[str, Any]]
 
 
@@ -135,6 +138,12 @@ def primary_side(data_dir: Path) -> StateFile:
     """Return the state of the side that must accept writes."""
     state_file = StateFile(data_dir)
     return TargetStateFile(state_file) if state_file.state in PRIMARY_STATES else state_file
+
+
+def recover_after_exit(data_dir: Path) -> None:
+    """Release the clients of a migration process that has just died, unless a new process has taken over."""
+    poll(lambda: not _is_running(data_dir), EXIT_SECONDS, PAUSE_SECONDS)
+    remove_leftover_fence(data_dir)
 
 
 def remove_leftover_fence(data_dir: Path) -> None:

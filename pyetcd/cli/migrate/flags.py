@@ -176,15 +176,15 @@ def _add_cutover(group: CommandParser) -> None:
         and let the mirror accept writes as the new primary. The mirror then replicates its writes back to the source
         cluster, so that you can roll back. A remote target takes the place of the mirror.
 
-        If a step fails, the cutover is undone. Run 'pyetcd migrate verify' first,
-        and use --dry-run to find the clients that still connect to the source.""",
+        If a step fails, the cutover is undone. --proxy is the recommended way to move the clients. Without it, run
+        'pyetcd migrate verify' first, and use --dry-run to find the clients that still connect to the source.""",
         """
-        pyetcd migrate cutover --data-dir new.etcd --dry-run
-        pyetcd migrate cutover --data-dir new.etcd
+        # Let the clients wait in etcd_proxy.py, so that no request fails.
+        pyetcd migrate cutover --proxy etcd-proxy --dry-run
+        pyetcd migrate cutover --proxy etcd-proxy
 
-        # Let the clients wait in a proxy, so that no request fails.
-        pyetcd migrate cutover --hold-command './proxy hold' \\
-          --route-command './proxy route'
+        # Cut over without a proxy, and move the clients afterward.
+        pyetcd migrate cutover --data-dir new.etcd
 
         # Skip the fence, because all clients already write through the mirror.
         pyetcd migrate cutover --data-dir new.etcd --fence none
@@ -271,7 +271,7 @@ def _add_cutover(group: CommandParser) -> None:
         3600.0,
         "SECONDS",
         "Do not begin the cutover if the last successful run of 'pyetcd migrate verify' was more than this many "
-        "seconds ago",
+        "seconds ago. With --proxy, verify again instead",
     )
 
 
@@ -448,6 +448,17 @@ def _control_flags(parser: argparse.ArgumentParser) -> None:
 
 def _routing_flags(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
+        "--proxy",
+        metavar="DIR",
+        help="Hold and route the clients with the etcd_proxy.py whose --dir is DIR. The command first checks that the "
+        "proxy can use both clusters, and is undone if other clients remain (default: as in the previous switch).",
+    )
+    parser.add_argument(
+        "--proxy-hosts",
+        metavar="HOST[,HOST]",
+        help="Control the proxies on these machines through SSH, instead of the local proxy. Requires --proxy.",
+    )
+    parser.add_argument(
         "--hold-command",
         metavar="COMMAND",
         help="Shell command that disconnects the clients from the primary and makes them wait, for example in a "
@@ -477,13 +488,12 @@ def _dry_run_flags(parser: argparse.ArgumentParser, purpose: str) -> None:
 
 
 def _pause_and_lag_flags(parser: argparse.ArgumentParser, operation: str, primary: str) -> None:
-    _limit(
-        parser,
+    parser.add_argument(
         "--max-pause",
-        10.0,
-        "SECONDS",
-        f"Maximum time that writes may be blocked, in seconds. After this time, the {operation} is canceled and "
-        f"{primary} accepts writes again",
+        type=Duration(is_limit=True),
+        metavar="SECONDS",
+        help=f"Maximum time that writes may be blocked, in seconds. After this time, the {operation} is canceled and "
+        f"{primary} accepts writes again (default: 5 with --proxy, and otherwise 10).",
     )
     _limit(
         parser,

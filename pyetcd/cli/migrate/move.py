@@ -159,12 +159,14 @@ class MoveCommand:
             print_paragraphs("\n".join([text, *map(indented, items)]))
 
     def _show_next_steps(self) -> None:
+        notes = []
         if self._move.state_file.state is State.REVERSING:
             headline, verbs = "The target is the primary", ["stop --complete", "rollback"]
         else:
             self._log.info("mirror follows", target=self._options.client_urls)
-            headline, verbs = "The target follows the source", ["verify", "cutover --dry-run", "cutover"]
-        commands = [command_for(verb, self._options.data_dir) for verb in verbs]
+            headline, verbs = "The target follows the source", ["cutover --proxy DIR --dry-run", "cutover --proxy DIR"]
+            notes = ["# DIR is the --dir of etcd_proxy.py. Without a proxy, run 'verify' first, and omit --proxy."]
+        commands = [command_for(verb, self._options.data_dir) for verb in verbs] + notes
         self._announce(f"{headline}. Leave this command running, and continue in another terminal:", commands)
 
     def _finish_once(self) -> int:

@@ -12,7 +12,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
-from pyetcd.cli.migrate.find_migration import command_for
+from pyetcd.cli.migrate.find_migration import PROXY_HINT, command_for
 from pyetcd.command_line.redact_args import without_secrets
 from pyetcd.command_line.terminal import can_redraw
 from pyetcd.migrate.state.states import State
@@ -136,6 +136,7 @@ def describe_mirror(summary: dict[str, Any], state: State, data_dir: Path, clien
         headline,
         format_summary(summary),
         f"Leave this command running. Next, open another terminal in the same directory and run:\n{commands}",
+        "" if forwards or state is State.REVERSING else PROXY_HINT,
     )
 
 

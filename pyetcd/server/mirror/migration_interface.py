@@ -25,6 +25,7 @@ from pyetcd.state.apply.result import ApplyResult
 from pyetcd.state.mvcc.hashes import HashResult
 from pyetcd.state.mvcc.key_value_codec import body_of
 from pyetcd.state.mvcc.range_types import Change
+from pyetcd.transport.http2.grpc_method import Kind
 
 T = TypeVar("T")
 CALL_TIMEOUT = 60.0  # seconds that a call waits for the event loop
@@ -127,6 +128,7 @@ class MirrorControl:
         space, flag = self._parts.space, self._parts.config.quota_backend_bytes
         alarms = [rpc.AlarmMember.FromString(row).alarm for row in self._run_on_loop(self._member.alarms.get)]
         return rpc.StatusResponse(
+            header=rpc.ResponseHeader(member_id=self._member.id),
             dbSize=space.size(),
             dbSizeQuota=flag or DEFAULT_BYTES,
             errors=[rpc.AlarmType.Name(each) for each in alarms],
@@ -260,6 +262,15 @@ class MirrorControl:
 
     def forward_to(self, forwarder: SourceConnection) -> None:
         self._mirror.forward_to(Forwarding(self._parts.guard, forwarder, self._loop))
+
+    def count_calls(self) -> list[tuple[str, bool, int, int]]:
+        return self._run_on_loop(
+            lambda: [
+                (each.path.decode(), each.kind is not Kind.UNARY, each.started, sum(each.handled.values()))
+                for _, methods in self._parts.services.router.by_version()
+                for each in methods
+            ]
+        )
 
     def poll_forwarded_requests(self) -> int:
         forwarding = self._mirror.forwarding

@@ -19,7 +19,7 @@ AS_ORDINARY_USER = "unshare", "--map-user=1000", "--map-group=1000"  # PostgreSQ
 
 
 class Patroni(Program):
-    def __init__(self, endpoint, user, password, folder):
+    def __init__(self, endpoint, user, password, folder, *, use_proxies=True):
         wrapper = AS_ORDINARY_USER if os.getuid() == 0 else ()
         if subprocess.run([*wrapper, "true"], capture_output=True).returncode:
             skip_or_fail("user namespaces are not permitted: run this test as a user other than root")
@@ -30,7 +30,7 @@ class Patroni(Program):
         self._settings = {
             "scope": "demo",
             "name": "first",
-            "etcd3": {"host": endpoint, "use_proxies": True, "username": user, "password": password},
+            "etcd3": {"host": endpoint, "use_proxies": use_proxies, "username": user, "password": password},
             "restapi": {"listen": api, "connect_address": api},
             "watchdog": {"mode": "off"},
             "bootstrap": {"dcs": {"loop_wait": 1}, "initdb": ["no-sync", {"locale": "C"}]},

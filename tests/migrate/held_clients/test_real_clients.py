@@ -44,14 +44,16 @@ class HeldMove:
             for side in ("", "to-"):
                 flags += [f"--{side}user=root", f"--{side}password-file={folder / 'password'}"]
         self.proxy = stack.enter_context(HoldingProxy(source.endpoint, folder / "proxy", *PATIENT))
+        self.proxy_flag = f"--proxy={self.proxy.folder / 'etcd-proxy'}"
         self._move = stack.enter_context(Move(source, target, folder / "move", *flags))
         self._move.restore_target()
 
+    def refusal(self):
+        return self._move.refusal("cutover", self.proxy_flag, "--max-pause=15")
+
     def switches(self):
         """Yield after each switch, and after the completion."""
-        for name, flags in (("cutover", self.proxy.cutover_flags()), ("rollback", ()), ("cutover", ())):
-            if name == "cutover":
-                self._move.send("verify")
+        for name, flags in (("cutover", [self.proxy_flag]), ("rollback", ()), ("cutover", ())):
             assert self._move.send(name, *flags)["lockstep"]
             yield
         self._move.send("stop", "--complete")
@@ -109,3 +111,15 @@ def test_patroni_with_a_password_keeps_its_primary(tmp_path):
             assert until(lambda cycles=cycles: patroni.cycles_as_leader() > cycles + 1), patroni.log_text()
         assert patroni.primary_since() == started != ""
         assert "demot" not in patroni.log_text().lower()
+
+
+def test_patroni_that_discovers_the_members_undoes_the_cutover_and_keeps_its_primary(tmp_path):
+    with ExitStack() as stack:
+        move = HeldMove(tmp_path, stack, has_password=True)
+        patroni = Patroni(move.proxy.endpoint, "root", PASSWORD, tmp_path / "patroni", use_proxies=False)
+        started = stack.enter_context(patroni).primary_since()
+        refusal = move.refusal()
+        assert "was undone" in refusal and "use_proxies" in refusal
+        cycles = patroni.cycles_as_leader()
+        assert until(lambda: patroni.cycles_as_leader() > cycles + 1)
+        assert patroni.primary_since() == started != ""

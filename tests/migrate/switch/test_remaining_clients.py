@@ -123,3 +123,18 @@ def test_rollback_of_a_mirror_warns_if_its_tokens_would_hang_on_the_old_cluster(
             for _ in range(100):  # These requests lengthen only the member's Raft log.
                 client.delete("missing")
         assert "can hang" in str(scene.switch("rollback", dry_run=True)["warnings"])
+
+
+def test_health_probe_of_the_source_does_not_block_a_forwarding_cutover_but_a_direct_writer_does(tmp_path):
+    with Scene(tmp_path, "mirror") as scene:
+        scene.process.flags += ("--forward-writes",)
+        direct, forwarded = Client(scene.start().source.endpoint), Client(scene.target.endpoint)
+        with (
+            connected(scene.target, "lock", "--ttl=10", "/job"),
+            repeating(direct.revision),
+            repeating(lambda: forwarded.put(b"/key", b"")),
+        ):
+            with repeating(lambda: direct.put(b"/key", b"")), pytest.raises(MigrateError, match=r"write .*/key"):
+                scene.switch("cutover", fence="none")
+            scene.switch("cutover", fence="none")
+        assert scene.primary is scene.target

@@ -19,6 +19,7 @@ from pyetcd.remote_cluster.auth import is_access_denied
 from pyetcd.remote_cluster.client import WITHOUT_IDENTITY, ClusterClient, Metadata, is_retryable
 from pyetcd.remote_cluster.recent_errors import describe_error
 
+from ....preflight.forwarded_requests import ForwardingLog
 from .batch_workers import BatchWorkers
 from .renewal_stream import RenewalStream
 from .verified_connection import VerifiedConnection
@@ -66,6 +67,7 @@ class WriteForwarder:
         update_users: Callable[[], object] = lambda: None,
     ) -> None:
         self.source = source
+        self.log = ForwardingLog()
         self._is_fenced = is_fenced
         self._update_users = update_users
         self._connection: VerifiedConnection | None = None
@@ -97,6 +99,7 @@ class WriteForwarder:
 
     def _forward(self, endpoint: str, connection: VerifiedConnection, write: _Write, metadata: Metadata) -> None:
         future = connection.send(write.path, write.message, metadata)
+        self.log.began(future, write.path, write.message)
         future.add_done_callback(partial(self._done, endpoint, connection, write))
         write.canceled.add_done_callback(lambda _: future.cancel())
 
@@ -150,6 +153,7 @@ class WriteForwarder:
             on_revision(*result)
 
     def _done(self, endpoint: str, connection: VerifiedConnection, write: _Write, future: Any) -> None:
+        body = b""
         try:
             body = future.result()
         except grpc.RpcError as error:
@@ -163,9 +167,12 @@ class WriteForwarder:
             write.on_response(b"", UNAVAILABLE, CANCELED)
         else:
             write.on_response(body, 0, "")
+        finally:
+            self.log.ended(future, body)
 
     def renew(self, lease: int, is_authorized: bool, on_response: OnResponse) -> None:
         """Renew a lease. If the member has authorized the renewal, the request carries the migration's identity."""
+        self.log.renewing(lease)
         if len(self._renewals) < MAX_QUEUED_RENEWALS:
             self._renewals.submit(_Renewal(lease, is_authorized, on_response))
         else:
@@ -183,6 +190,7 @@ class WriteForwarder:
             endpoint, logs_in = self.source.endpoint, is_authorized or self._is_fenced()
             try:
                 for body in self._stream(slot, logs_in).renew([each.lease for each in waiting]):
+                    self.log.renewing(waiting[0].lease)  # It may have been queued before an observation began.
                     waiting.popleft().on_response(body, 0, "")
                 return
             except Exception as error:  # clients are waiting, so report every kind of error

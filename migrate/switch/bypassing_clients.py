@@ -1,0 +1,144 @@
+"""Find the clients that bypass a hold, from the request counters of the primary."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import NamedTuple
+
+from pyetcd.remote_cluster.client import CLIENT_VERSION
+
+from ..errors import MigrateError
+from ..fencing.pause import Pause
+from ..formatting import format_count
+from ..preflight.detect_source_clients import SourceUsage, count_requests
+from ..preflight.source_metrics import HEALTH_WATCH, Counters
+from .options import CutoverOptions
+
+ACCEPT = "To accept lost writes and locks with two holders, pass --accept-unfenced-clients"
+LIKELY_CLIENTS = (
+    "Look for a client that has a member's address or uses member discovery (Patroni without use_proxies, or a Go "
+    "client with AutoSyncInterval), for a running backup, and for another proxy"
+)
+RENEWAL = "LeaseKeepAlive"
+DOWNLOADS = ("Snapshot", "RangeStream")
+OTHER_STREAMS = ("Watch", "Observe", HEALTH_WATCH, *DOWNLOADS)
+WRITES = ("Put", "Txn", "DeleteRange", "LeaseGrant", "LeaseRevoke", "Lock", "Unlock", "Campaign", "Proclaim", "Resign")
+POLL_SECONDS = 0.02
+QUIET_SECONDS = 0.3
+"""How long the primary must receive no write or renewal after the held clients have left."""
+SUSPICIOUS_SECONDS = 1.5
+"""The same time if a write or renewal has arrived while they were leaving."""
+
+Reading = dict[str, Counters]
+
+
+class Traffic(NamedTuple):
+    """The clients' activity between two readings. The last three fields are descriptions, or "" for none."""
+
+    usage: SourceUsage
+    new_writes: str
+    running_writes: str
+    downloads: str
+
+    def __str__(self) -> str:
+        return ", ".join(filter(None, (self.usage.activity(), *self[1:])))
+
+
+class HoldCheck:
+    """Confirms that the clients have left the cluster ``name``.
+
+    Args:
+        read: A function that returns the counters of each member.
+        own_streams: A function that returns the migration's own numbers of watch streams and renewal streams.
+        tolerates_readers: Whether clients that only read or watch may bypass a custom hold command.
+    """
+
+    def __init__(
+        self,
+        name: str,
+        options: CutoverOptions,
+        read: Callable[[], Reading],
+        *,
+        members: int = 1,
+        own_streams: Callable[[], tuple[int, int]] = lambda: (0, 0),
+        tolerates_readers: bool = False,
+    ) -> None:
+        self._name, self._options, self._read = name, options, read
+        self._members, self._own_streams, self._tolerates_readers = members, own_streams, tolerates_readers
+        self._last: Reading = {}
+
+    def run(self, pause: Pause) -> list[str]:
+        """Return warnings once the held clients are gone. Raises MigrateError if clients bypass the hold."""
+        patience, quiet = pause.remaining / 2, QUIET_SECONDS
+        if self._options.accept_unfenced_clients:
+            patience = min(patience, QUIET_SECONDS)
+        deadline, self._last = pause.seconds + patience, self._read()
+        # Connections take a moment to close, and a client that is being stopped may still revoke its lease.
+        while self._must_leave(traffic := self._observe(pause, POLL_SECONDS)):
+            if pause.seconds > deadline:
+                return self._report(traffic, is_harmful=True)
+            if traffic.new_writes:
+                quiet = SUSPICIOUS_SECONDS
+        if traffic.usage.observed_members:
+            traffic = self._observe(pause, min(quiet, pause.remaining / 3))
+        return self._report(traffic, is_harmful=bool(traffic.new_writes))
+
+    def _must_leave(self, traffic: Traffic) -> bool:
+        usage = traffic.usage
+        if traffic.new_writes or traffic.running_writes or RENEWAL in usage.direct_streams:
+            return True
+        if self._options.proxy:  # Single reads are harmless, and health probes send them.
+            return bool(usage.direct_streams or traffic.downloads)
+        return usage.has_clients and not self._tolerates_readers
+
+    def _observe(self, pause: Pause, seconds: float) -> Traffic:
+        pause.sleep(seconds)
+        readings = [self._last, self._read()]
+        self._last = readings[-1]
+        usage = SourceUsage(seconds=seconds, members=self._members, **count_requests(readings, *self._own_streams()))
+        if not usage.observed_members:
+            return Traffic(usage, "", "", "")
+        new = _started_calls(readings, *WRITES) + new_renewal_streams(readings) if usage.direct_requests else 0
+        running, downloads = (min(open_calls(each, *methods) for each in readings) for methods in (WRITES, DOWNLOADS))
+        return Traffic(
+            usage,
+            f"including {new} to write or to renew a lease" if new else "",
+            format_count(running, "running write") if running > 0 else "",
+            format_count(downloads, "running download") if downloads > 0 else "",
+        )
+
+    def _report(self, traffic: Traffic, *, is_harmful: bool) -> list[str]:
+        name, options = self._name, self._options
+        hold = "while the proxy holds its clients" if options.proxy else "after --hold-command"
+        problem = f"clients still use {name} {hold} ({traffic})"
+        if is_harmful and not options.accept_unfenced_clients:
+            raise MigrateError(f"{problem}. Stop the clients that bypass the hold. {LIKELY_CLIENTS}. {ACCEPT}")
+        warnings = [not_checked(name, reason)] if (reason := traffic.usage.blind_spot(name)) else []
+        if is_harmful or traffic.usage.has_clients:
+            warnings.append(f"Some {problem}. Point them at the new primary")
+        return warnings
+
+
+def not_checked(name: str, reason: str) -> str:
+    return f"The clients of {name} were not checked: {reason}"
+
+
+def open_calls(reading: Reading, *methods: str) -> int:
+    return sum(each.started[method] - each.handled[method] for each in reading.values() for method in methods)
+
+
+def _started_calls(readings: list[Reading], *methods: str) -> int:
+    first, last = readings[0], readings[-1]
+    started = [last[member].started - first[member].started for member in first.keys() & last.keys()]
+    return sum(each[method] for each in started for method in methods)
+
+
+def new_renewal_streams(readings: list[Reading]) -> int:
+    """Return how many renewal streams clients have opened. The JSON gateway opens one for each renewal."""
+    count = 0
+    for member in readings[0].keys() & readings[-1].keys():
+        first, last = readings[0][member], readings[-1][member]
+        streams, started = last.streams - first.streams, last.started - first.started
+        direct = streams.total() - streams[CLIENT_VERSION] - sum(started[each] for each in OTHER_STREAMS)
+        count += max(min(direct, started[RENEWAL]), 0)
+    return count

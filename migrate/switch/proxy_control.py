@@ -1,0 +1,138 @@
+"""Send requests to the control sockets of etcd_proxy.py, on this machine or through SSH."""
+
+from __future__ import annotations
+
+import json
+import shlex
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import ExitStack, suppress
+from typing import BinaryIO, NamedTuple, TypedDict
+
+from ..errors import MigrateError
+from ..fencing.run_fence_command import POLL_SECONDS, kill_group, output_file
+
+CHECK_SECONDS = 20.0
+SSH = ("ssh", "-oBatchMode=yes", "-oConnectTimeout=5", "--")
+MARK = "response of the proxy: "  # A login script can print other text first.
+RELAY = (
+    "import os, socket, sys; os.chdir(sys.argv[1]); s = socket.socket(socket.AF_UNIX); s.connect('control.sock'); "
+    "s.sendall(sys.argv[2].encode() + bytes([10])); text = s.makefile().read(); "
+    f"sys.exit(0 if text == 'ok' else '{MARK}' + text)"
+)
+"""This program needs only Python, so the script can be installed anywhere on the proxy's machine."""
+
+
+class MemberReport(TypedDict):
+    problem: str
+    member_id: str
+
+
+class ProxyReport(TypedDict):
+    """A proxy's response to the request "check"."""
+
+    route: list[str]
+    held: bool
+    serving: bool
+    tcp: bool
+    ticket: str
+    members: dict[str, MemberReport]
+
+
+class Outcome(NamedTuple):
+    text: str
+    has_responded: bool = False
+
+
+class Proxies:
+    """The proxies whose --dir is ``directory``. The host "" is this machine."""
+
+    def __init__(self, directory: str, hosts: str) -> None:
+        self.directory = directory
+        self.hosts = list(dict.fromkeys(hosts.replace(",", " ").split())) or [""]
+
+    def name(self, host: str) -> str:
+        return f"the proxy on {host}" if host else "the proxy"
+
+    def check(self, urls: Sequence[str]) -> tuple[dict[str, ProxyReport], list[str]]:
+        """Let each proxy try the members at ``urls``. Return the reports by host, and why any reports are missing."""
+        reports: dict[str, ProxyReport] = {}
+        responses = self._send(dict.fromkeys(self.hosts, f"check {','.join(urls)}"), CHECK_SECONDS)
+        for host, response in responses.items():
+            with suppress(ValueError):
+                if response.has_responded:
+                    reports[host] = json.JSONDecoder().raw_decode(response.text)[0]
+        outdated = ". If it runs an earlier etcd_proxy.py, restart it with the script of this version"
+        return reports, [
+            self._describe(host, each) + outdated * each.has_responded
+            for host, each in responses.items()
+            if host not in reports
+        ]
+
+    def hold(self, tickets: Mapping[str, str], seconds: float, is_canceled: Callable[[], bool]) -> None:
+        """Hold the clients. A route invalidates the tickets, so a hold that arrives after its undo has no effect."""
+        requests = {host: f"held {tickets[host]}" for host in self.hosts}
+        self._require_success(self._send(requests, seconds, lambda has_failed: has_failed or is_canceled()))
+
+    def route(self, urls: str, seconds: float) -> None:
+        self._require_success(self._send(dict.fromkeys(self.hosts, urls), seconds))
+
+    def _require_success(self, failures: Mapping[str, Outcome]) -> None:
+        if failures:
+            raise MigrateError("; ".join(self._describe(host, each) for host, each in failures.items()))
+
+    def _describe(self, host: str, failure: Outcome) -> str:
+        if failure.has_responded:
+            return f"{self.name(host)} responded: {failure.text}"
+        advice = "Check SSH, and that" if host else "Check that"
+        return f"{self.name(host)} did not respond ({failure.text}). {advice} it runs with --dir {self.directory}"
+
+    def _send(
+        self, requests: Mapping[str, str], seconds: float, must_stop: Callable[[bool], bool] = lambda has_failed: False
+    ) -> dict[str, Outcome]:
+        """Send all requests at once, and return each outcome other than "ok"."""
+        deadline = time.monotonic() + seconds
+        failures: dict[str, Outcome] = {}
+        with ExitStack() as cleanup:
+            try:
+                running = {host: self._start(host, request, cleanup) for host, request in requests.items()}
+            except OSError as error:
+                return dict.fromkeys(requests, Outcome(str(error)))
+            while running and not must_stop(bool(failures)):
+                time.sleep(POLL_SECONDS)
+                for host, (process, output) in list(running.items()):
+                    if process.poll() is None and time.monotonic() < deadline:
+                        continue
+                    del running[host]
+                    if process.returncode is None:
+                        failures[host] = Outcome(f"timed out after {seconds:.1f} s")
+                    elif process.returncode:
+                        failures[host] = _read_outcome(output)
+        return failures or dict.fromkeys(running, Outcome("the command was interrupted"))
+
+    def _start(self, host: str, request: str, cleanup: ExitStack) -> tuple[subprocess.Popen[bytes], BinaryIO]:
+        arguments = ["-I", "-S", "-c", RELAY, self.directory, request]
+        command = [*SSH, host, shlex.join(["python3", *arguments])] if host else [sys.executable, *arguments]
+        output = cleanup.enter_context(output_file())
+        process = subprocess.Popen(
+            command, stdin=subprocess.DEVNULL, stdout=output, stderr=output, start_new_session=True
+        )
+        cleanup.callback(_end, process)
+        return process, output
+
+
+def _end(process: subprocess.Popen[bytes]) -> None:
+    if process.poll() is None:
+        kill_group(process.pid)
+        process.wait()
+
+
+def _read_outcome(output: BinaryIO) -> Outcome:
+    output.seek(0)
+    lines = output.read().decode("utf-8", "replace").strip().splitlines() or ["no output"]
+    for at, line in enumerate(lines):
+        if MARK in line and "sys.exit" not in line:  # A traceback can quote the program.
+            return Outcome(" ".join([line.partition(MARK)[2], *lines[at + 1 :]]), True)
+    return Outcome("it closed the connection" if lines[-1].endswith(MARK.strip()) else lines[-1])

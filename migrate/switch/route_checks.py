@@ -1,0 +1,134 @@
+"""Check before a hold that the clients will work afterward, whether the switch is committed or undone."""
+
+from __future__ import annotations
+
+import os
+import re
+import shlex
+from collections.abc import Iterator, Mapping, Sequence
+from typing import NamedTuple
+
+from ..errors import MigrateError
+from ..fencing.run_fence_command import run_command
+from ..preflight.detect_source_clients import RENEWALS_PER_TTL
+from ..source.membership import address_of
+from .options import CutoverOptions, Direction
+from .preconditions import Inspection
+from .proxy_control import CHECK_SECONDS, Proxies, ProxyReport
+from .sides import Side
+from .voters import Voter
+
+PLAIN_WORD = re.compile(r"\s*([\w./+-]+)(?=$|[\s;&|])(?!\s*\()")  # It excludes the definition of a function.
+LIST_MEMBERS = "Restart the migration with every member in --from and --to"
+NOT_RUN = "The hold and route commands were not run, so this dry run does not show that they work"
+TCP_WITH_TLS = (
+    "With --tcp, the proxy cannot check certificates. Make sure that the clients trust the certificates of {name} "
+    "for the proxy's address, and that {name} trusts theirs"
+)
+
+
+class RoutePlan(NamedTuple):
+    """The URLs of both sides for the route, and the ticket with which each proxy can be held."""
+
+    source: Sequence[str]
+    target: Sequence[str]
+    tickets: Mapping[str, str]
+
+
+def plan_route(direction: Direction, options: CutoverOptions, old: Side, new: Side) -> tuple[RoutePlan, Inspection]:
+    source, target = (old, new) if direction == "cutover" else (new, old)
+    if not options.proxy:
+        return RoutePlan(source.urls, target.urls, {}), Inspection(list(missing_programs(options)), [])
+    voters = {side: side.voters() for side in (old, new)}
+    urls = {side: [each.url for each in voters[side] if each.url] for side in voters}
+    proxies = Proxies(options.proxy, options.proxy_hosts)
+    reports, blockers = proxies.check([*urls[old], *urls[new]])
+    warnings: list[str] = []
+    for side in voters:
+        if unknown := ", ".join(each.id for each in voters[side] if not each.url):
+            blockers.append(f"the route would omit voters of {side.name} with unknown URLs ({unknown}). {LIST_MEMBERS}")
+    for host, report in reports.items():
+        name = proxies.name(host)
+        if not _leads_to(report, [*voters[old], *voters[new]]):
+            blockers.append(
+                f"{name} routes to {','.join(report['route'])}, which is not known to be {old.name}. Check --proxy. "
+                f"If it is the right proxy, run: {_route_command(proxies, urls[old])}"
+            )
+        for side in voters:
+            if problem := _describe_unusable(report, voters[side]):
+                text = f"{name} cannot use {side.name}: {problem}. Check the proxy's TLS options and its network"
+                is_reason_to_leave = direction == "rollback" and side is old
+                (warnings if is_reason_to_leave else blockers).append(text)
+        schemes = [{url.partition(":")[0] for url in each} for each in urls.values()]
+        if report["tcp"] and schemes[0] != schemes[1]:
+            blockers.append(f"only one cluster uses TLS, and {name} passes TLS through. Restart it without --tcp")
+        elif report["tcp"] and "https" in schemes[1]:
+            warnings.append(TCP_WITH_TLS.format(name=new.name))
+    plan = RoutePlan(urls[source], urls[target], {host: each["ticket"] for host, each in reports.items()})
+    return plan, Inspection(blockers, [text[0].upper() + text[1:] for text in warnings])
+
+
+def check_current_route(proxies: Proxies, primary: Sequence[str]) -> str:
+    """Return why the clients of a proxy cannot use the primary, or ""."""
+    reports, problems = proxies.check(primary)
+    for host, report in reports.items():
+        name, members = proxies.name(host), report["members"]
+        if report["held"] or not _leads_to(report, [Voter(members[url]["member_id"], url) for url in primary]):
+            state = "holds its clients" if report["held"] else f"routes to {','.join(report['route'])}"
+            problems.append(f"{name} {state}. To route it to the primary, run: {_route_command(proxies, primary)}")
+        elif not report["serving"]:
+            problems.append(f"{name} cannot start HAProxy. See the output of 'etcd_proxy.py run'")
+        elif all(members[url]["problem"] for url in report["route"]):
+            reasons = ", ".join(f"{url} ({members[url]['problem']})" for url in report["route"])
+            problems.append(f"{name} cannot use the primary: {reasons}. Fix the cause, or switch back")
+    return "; ".join(problems)
+
+
+def _leads_to(report: ProxyReport, voters: Sequence[Voter]) -> bool:
+    ids, addresses = {each.id for each in voters if each.id}, {address_of(each.url) for each in voters}
+    return any(report["members"][url]["member_id"] in ids or address_of(url) in addresses for url in report["route"])
+
+
+def _describe_unusable(report: ProxyReport, voters: Sequence[Voter]) -> str:
+    """A member that does not respond to the migration either is down, which is no fault of the proxy."""
+    problems = []
+    for voter in [each for each in voters if each.responds] or [each for each in voters if each.url]:
+        seen = report["members"][voter.url]
+        if seen["problem"]:
+            problems.append(f"{voter.url} ({seen['problem']})")
+        elif voter.id and seen["member_id"] and seen["member_id"] not in {each.id for each in voters}:
+            problems.append(f"{voter.url} (from there, it leads to the unrelated member {seen['member_id']})")
+    return ", ".join(problems)
+
+
+def _route_command(proxies: Proxies, urls: Sequence[str]) -> str:
+    hosts = [f"--hosts={','.join(proxies.hosts)}"] if any(proxies.hosts) else []
+    return shlex.join(["etcd_proxy.py", "route", f"--dir={proxies.directory}", *hosts, f"--members={','.join(urls)}"])
+
+
+def missing_programs(options: CutoverOptions) -> Iterator[str]:
+    """Yield a blocker for each custom command that begins with a plain word that the shell cannot find."""
+    directory = options.directory if os.path.isdir(options.directory) else None
+    for flag, command in (("--hold-command", options.hold_command), ("--route-command", options.route_command)):
+        if found := PLAIN_WORD.match(command):
+            try:
+                run_command(f"command -v -- {found[1]}", os.environ, CHECK_SECONDS, directory=directory)
+            except MigrateError:
+                yield (
+                    f"{flag} begins with {found[1]!r}, which the shell of the migration process cannot find. Pass the "
+                    "program's full path"
+                )
+
+
+def dry_run_warnings(options: CutoverOptions, old: Side, new: Side) -> Iterator[str]:
+    if options.route_command:
+        yield NOT_RUN
+        for side in (old, new):
+            if omitted := ", ".join(each.url or each.id for each in side.voters() if each.url not in side.urls):
+                yield f"PYETCD_PRIMARY would omit voters of {side.name} ({omitted}). {LIST_MEMBERS}"
+    ttl = old.shortest_renewed_ttl() if options.holds_clients else 0
+    if ttl and options.max_pause > (left := ttl - ttl / RENEWALS_PER_TTL):
+        yield (
+            f"--max-pause ({options.max_pause:g} s) is too long for a lease with a TTL of {ttl} s. If the hold hangs, "
+            f"its client can lose the lease and its locks. Pass a --max-pause below {left:.1f}"
+        )
