@@ -72,7 +72,6 @@ nav:
           - guides/migration/overview.md
           - guides/migration/move.md
           - guides/migration/hold-clients.md
-          - guides/migration/cutover.md
           - guides/migration/check-applications.md
           - guides/migration/in-place.md
           - guides/migration/rolling-replacement.md
@@ -106,6 +105,7 @@ nav:
       - reference/json-output.md
       - reference/faults.md
       - reference/backup.md
+      - reference/cutover.md
       - reference/mirror.md
       - reference/metrics.md
       - Python API:

@@ -35,6 +35,7 @@ MIRROR_URLS = (
     "export ETCD_LISTEN_PEER_URLS=http://127.0.0.1:4380\n"
 )
 """Keeps the mirror off the default ports, which other programs on this machine may need."""
+WITH_PROXY = f"PATH=$PATH:{SCRIPT.parent}\n"
 WRITE_AND_READ = (
     "etcdctl --endpoints=127.0.0.1:4379 put a 1\netcdctl --endpoints=127.0.0.1:4379 get a --print-value-only\n"
 )
@@ -70,11 +71,11 @@ def test_migration_guide_commands_can_complete_a_migration_even_after_a_rollback
 ) -> None:
     """The migrated cluster accepts writes after the second cutover."""
     require_tool("etcd")
-    plan, start, verify, dry_run, cutover, complete = blocks(PAGE, "sh", "Migrate a cluster")
-    dry_run = with_relaxed_limits("cutover", dry_run)
+    start, cutover = blocks(PAGE, "sh", "Migrate without a proxy")
+    plan, *_, complete = blocks(PAGE, "sh", "Migrate a cluster")
     cutover = with_relaxed_limits("cutover", cutover)
-    rollback = with_relaxed_limits("rollback", commands("guides/migration/cutover.md", "Roll back"))
-    script = MIRROR_URLS + plan + start + verify + WRITE_AND_READ + dry_run + cutover + rollback + cutover + complete
+    rollback = with_relaxed_limits("rollback", commands("reference/cutover.md", "Roll back"))
+    script = MIRROR_URLS + plan + start + WRITE_AND_READ + cutover + rollback + cutover + complete
     script += WRITE_AND_READ
     with EtcdProcess(UPSTREAM_ETCD, tmp_path / "old") as old:
         output = run_on_free_ports(script, tmp_path, source=old.endpoint)
@@ -116,6 +117,17 @@ def test_kubeadm_example_requires_a_client_certificate_and_causes_no_warning(tmp
     assert "warnings" not in output and output.endswith("OK\nrejected\n")
 
 
+@pytest.mark.all
+def test_mirror_guide_routes_the_proxy_to_the_new_member(tmp_path: Path) -> None:
+    require_haproxy()
+    put = "etcdctl --endpoints=127.0.0.1:12379 put a {}\n".format
+    script = WITH_PROXY + blocks("guides/migration/move.md", "sh", "Move in lockstep")[0] + put(1) + MIRROR_URLS
+    script += with_relaxed_limits("cutover", commands(PAGE, "Migrate a cluster")) + put(2)
+    with upstream_server(tmp_path / "old") as old:
+        output = run_on_free_ports(script + "etcdctl --endpoints=127.0.0.1:4379 get a", tmp_path, source=old.endpoint)
+    assert output.endswith("a\n2\n")
+
+
 def move_steps(start: str, restore: str, *rest: str) -> str:
     """Join the blocks of a move, and wait between them as a reader would."""
     wait = 'until grep -qs "{}" move.log; do sleep 0.1; done\n'.format
@@ -127,9 +139,8 @@ def move_steps(start: str, restore: str, *rest: str) -> str:
 @pytest.mark.all
 def test_move_guide_ends_on_a_newer_etcd_with_the_same_revisions_and_no_pyetcd_process(tmp_path: Path) -> None:
     require_haproxy()
-    plan, start, restore, *rest = blocks("guides/migration/move.md", "sh", "Move in lockstep")
-    script = f"PATH=$PATH:{SCRIPT.parent}\n" + commands("guides/migration/hold-clients.md", "Use one proxy")
-    script += "etcdctl --endpoints=127.0.0.1:12379 put a 1\n" + plan + move_steps(start, restore, *rest)
+    proxy, *steps = blocks("guides/migration/move.md", "sh", "Move in lockstep")
+    script = f"{WITH_PROXY}{proxy}etcdctl --endpoints=127.0.0.1:12379 put a 1\n{move_steps(*steps)}"
     script += "wait $move\netcdctl --endpoints=127.0.0.1:12379 get '' --prefix -w json\n"
     with EtcdProcess([str(require_tool("etcd-3.5"))], tmp_path / "old") as old:
         output = run_on_free_ports(script, tmp_path, source=old.endpoint)
@@ -140,8 +151,9 @@ def test_move_guide_ends_on_a_newer_etcd_with_the_same_revisions_and_no_pyetcd_p
 @pytest.mark.all
 def test_move_rehearsal_reads_the_targets_write_from_the_source_after_the_rollback(tmp_path: Path) -> None:
     require_tool("etcdctl")
+    require_haproxy()
     source, *steps = blocks("guides/migration/move.md", "sh", "Rehearse on one machine")
-    output = run_on_free_ports(source + move_steps(*steps), tmp_path)
+    output = run_on_free_ports(WITH_PROXY + source + move_steps(*steps), tmp_path)
     assert output.endswith("greeting\nmoved\n")
 
 

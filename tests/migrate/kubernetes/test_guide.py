@@ -104,8 +104,8 @@ def await_following(data_dir):
     eventually("replication", follows)
 
 
-def switch_back_and_forth(shell, plane, verify, cutover, rollback, complete):
-    for block in (verify, cutover, rollback, verify, cutover, complete):
+def switch_back_and_forth(shell, plane, cutover, rollback, complete):
+    for block in (cutover, rollback, cutover, complete):
         shell.run(block)
         plane.await_writes()
     plane.check()
