@@ -46,7 +46,7 @@ def source_checksum() -> str:
     paths = [path for part in parts for path in (ROOT / part).rglob("*.py")]
     engines = (ROOT / "pyetcd" / "consensus" / "raft").glob("raftcore*.so")
     digest = hashlib.sha256(sys.version.encode())
-    for path in (ROOT / "setup.py", *sorted(paths), *engines):
+    for path in (ROOT / "setup.py", ROOT / "deploy" / "etcd_proxy.py", *sorted(paths), *engines):
         digest.update(f"{path.relative_to(ROOT)}\n".encode() + path.read_bytes())
     return digest.hexdigest()
 

@@ -155,12 +155,13 @@ def test_docker_build_context_has_every_required_file(context, wheel):
 
 
 @pytest.mark.all
-def test_editable_installation_includes_the_twistd_plugin_file(context, tmp_path):
+def test_editable_installation_includes_the_twistd_plugin_file_and_the_proxy_script(context, tmp_path):
     source = shutil.copytree(context, tmp_path / "source")
     script = "from setuptools import build_meta; build_meta.build_editable('..')"
     environment = {**os.environ, "PYETCD_ENGINE": "without", "PYETCD_COMPILED": ""}
     subprocess.run([sys.executable, "-Pc", script], cwd=source, env=environment, check=True, capture_output=True)
     with zipfile.ZipFile(next(tmp_path.glob("*.whl"))) as packed:
+        assert any(name.endswith(".data/scripts/etcd_proxy.py") for name in packed.namelist())
         assert "twisted/plugins/pyetcd_plugin.py" in packed.namelist()
 
 

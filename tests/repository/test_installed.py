@@ -45,6 +45,7 @@ def test_installed_package_passes_the_smoke_test(
     if kind == "git" and not (ROOT / ".git").exists():
         pytest.skip("not a git checkout")
     install(python, "--no-deps", "--force-reinstall", sources[kind])
+    subprocess.run([python.with_name("etcd_proxy.py"), "--help"], check=True)
     command = [str(python), "-P", str(ROOT / "tools" / "smoke_test.py")]
     # Write bytecode, because otherwise each of a dozen processes would recompile every module.
     environment = {**os.environ, "PYTHONDONTWRITEBYTECODE": ""}

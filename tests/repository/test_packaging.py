@@ -51,7 +51,7 @@ def wheel_files(built: tuple[Path, Path]) -> set[str]:
 
 
 def test_wheel_contains_every_source_module_and_no_other_modules(wheel_files: set[str]) -> None:
-    modules = {name for name in wheel_files if name.endswith(".py")}
+    modules = {name for name in wheel_files if name.endswith(".py") and ".data/scripts/" not in name}
     assert modules == on_disk("*.py") | {PLUGIN}
 
 
@@ -80,8 +80,13 @@ def test_web_assets_are_in_the_wheel(wheel_files: set[str]) -> None:
 
 def test_wheel_installs_only_the_pyetcd_package_its_entry_points_and_its_twisted_plugin(wheel_files: set[str]) -> None:
     tops = {name.split("/")[0] for name in wheel_files}
-    assert {top for top in tops if not top.endswith(".dist-info")} == {"pyetcd", "pyetcd_entry", "twisted"}
+    assert {top for top in tops if not top.endswith((".dist-info", ".data"))} == {"pyetcd", "pyetcd_entry", "twisted"}
     assert {name for name in wheel_files if name.startswith("twisted/")} == {PLUGIN}
+
+
+def test_wheel_contains_the_proxy_script_and_its_systemd_unit(wheel_files: set[str]) -> None:
+    data = {name.partition(".data/")[2] for name in wheel_files if ".data/" in name}
+    assert data == {"scripts/etcd_proxy.py", "data/share/pyetcd/etcd-proxy.service"}
 
 
 def test_wheel_contains_the_pyetcd_command_and_the_license_file(

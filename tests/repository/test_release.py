@@ -112,7 +112,8 @@ def test_release_workflow_commands_produce_notes_and_checksums(tmp_path: Path) -
     (tmp_path / "pyetcd" / "cli").mkdir(parents=True)
     for name in ("pyetcd/__init__.py", "pyetcd/cli/__init__.py", "pyetcd/cli/build_info.py"):
         shutil.copy(ROOT / name, tmp_path / name)
-    shutil.copytree(ROOT / "twisted", tmp_path / "twisted", ignore=shutil.ignore_patterns("__pycache__"))
+    for name in ("deploy", "twisted"):
+        shutil.copytree(ROOT / name, tmp_path / name, ignore=shutil.ignore_patterns("__pycache__"))
     version = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"]
     (tmp_path / "CHANGELOG.md").write_text(CHANGELOG.replace("1.2.3", version))
     environment = {**os.environ, "GITHUB_REF_NAME": f"v{version}", "PYTHONPATH": ""}
