@@ -1,14 +1,17 @@
-"""Query a member over HTTP for its time, its command line, and (if it is the leader) its Raft followers."""
+"""Query a member over HTTP for its time, its command line, its members, and (if it leads) its Raft followers."""
 
 from __future__ import annotations
 
 import json
 import time
+from contextlib import suppress
 from email.utils import parsedate_to_datetime
 from typing import Any
 
 from pyetcd.grpc_client.https import GetResponse
 from pyetcd.remote_cluster.connection_settings import AccessSettings
+from pyetcd.remote_cluster.errors import ClusterError
+from pyetcd.remote_cluster.metrics import samples
 
 
 def clock_offset(url: str, access: AccessSettings) -> float | None:
@@ -38,6 +41,21 @@ def raft_members(url: str, access: AccessSettings) -> frozenset[int]:
     raft = _debug_vars(url, access).get("raft.status")
     progress = raft.get("progress") if isinstance(raft, dict) else None
     return frozenset(int(id, 16) for id in progress) if isinstance(progress, dict) else frozenset()
+
+
+def listed_members(peer_url: str, access: AccessSettings) -> dict[int, bool]:
+    """Return whether each member in a peer's own list is a learner. The result is empty if the list is unavailable."""
+    with suppress(ClusterError, ValueError, TypeError, KeyError):
+        if response := _get(peer_url, "/members", access):
+            return {each["id"]: bool(each.get("isLearner")) for each in json.loads(response.body)}
+    return {}
+
+
+def known_member_ids(url: str, access: AccessSettings) -> set[int]:
+    """Return the member IDs in the metrics of a pyetcd member, or nothing for another server."""
+    response = _get(url, "/metrics", access)
+    page = response.body if response and b"\npyetcd_" in response.body else None
+    return {int(each.labels["Remote"], 16) for each in samples(page, "etcd_network_known_peers") if each.value}
 
 
 def _debug_vars(url: str, access: AccessSettings) -> dict[str, Any]:

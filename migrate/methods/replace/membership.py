@@ -15,7 +15,7 @@ from pyetcd.remote_cluster.errors import ClusterUnavailable, Diverged, WrongClus
 from ...compare.hashes import HASH_KV
 from ...errors import MigrateError
 from ...preflight.facts import reported_quota
-from ...source.member_http_client import fetch_argv, raft_members
+from ...source.member_http_client import fetch_argv, known_member_ids, listed_members, raft_members
 from .membership_model import ClusterView, MemberView
 
 T = TypeVar("T")
@@ -193,6 +193,25 @@ class MembershipClient:
                     "persists, run 'pyetcd migrate replace rollback'"
                 )
         return ""
+
+    def compare_learner(self, view: ClusterView, learner: MemberView) -> str:
+        """Return how a learner's own member list differs from ``view``, or "" if it is equal or cannot be read.
+
+        A learner rejects MemberList. Its peer port may reject this client too, so its metrics are the second choice.
+        """
+        expected = {each.id: each.is_learner for each in view.members}
+        listed = listed_members(learner.peer_urls[0], self.access)
+        if not listed.keys() & expected.keys():
+            ids = {id for url in learner.client_urls[:1] for id in known_member_ids(url, self.access)}
+            listed = {id: expected.get(id, False) for id in ids}
+        if not listed or listed == expected:
+            return ""
+        wrong = ", ".join(sorted({f"{id:x}" for id, _ in listed.items() ^ expected.items()}))
+        return (
+            f"the member list of {learner.display_name} differs from the cluster's in the members {wrong}, so it "
+            "stays a learner. If this persists, run 'pyetcd migrate replace rollback'. If the cluster once had "
+            "several learners, start again with a higher --max-learners"
+        )
 
     def commit_entry(self) -> None:
         """Add an entry that changes nothing to the Raft log."""

@@ -131,6 +131,8 @@ class Replacement:
         elif action is Action.CATCH_UP:
             return f"{pair.joins.name} is more than {MAX_PROMOTION_LAG} log entries behind the leader"
         elif action is Action.PROMOTE and new:
+            if self.record.direction == TO_PYETCD and (difference := self._membership.compare_learner(view, new)):
+                return difference
             self._membership.promote(view, new.id)
         elif action is Action.COMPARE:
             return self._compare(view, pair)
