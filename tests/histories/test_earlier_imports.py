@@ -104,3 +104,20 @@ def test_only_voter_without_original_files_stops_when_a_peer_disagrees_and_stays
     lone.kill()
     start(cluster, ["m0"], "pyetcd", "--force-new-cluster")
     assert len(cluster.contents()[0]) == 10
+
+
+def test_snapshot_from_an_unrepaired_leader_keeps_the_repair_so_that_the_leader_can_be_upgraded_last(cluster):
+    start(cluster, cluster.members, earlier(), "--snapshot-catchup-entries=5")
+    _, *followers = cluster.members.values()
+    for member in followers:
+        member.stop()
+    cluster.write(300)
+    contents = cluster.contents()
+    start(cluster, ["m1", "m2"], "pyetcd", "--election-timeout=10000")
+    for member in followers:
+        wait_for_line(member, "applied snapshot")
+        assert not cluster.ask("Maintenance/Status", rpc.StatusRequest(), member.endpoint).isLearner
+    for member in cluster.members.values():
+        member.stop()
+    start(cluster, cluster.members, "pyetcd")
+    check_members(cluster, cluster.pids(), contents)

@@ -106,7 +106,7 @@ def test_v2_keys_are_refused_unless_the_operator_drops_them(later_writes, tmp_pa
         file.write_text(json.dumps({"data-dir": str(member.data_dir), "v2-deprecation": "not-yet", **urls}))
         member.kill()
         cluster.launch("m0", f"--config-file={file}", release="pyetcd")
-        assert not cluster.serves("m0") and "it has v2 keys" in member.log_text(member.log_start)
+        assert not cluster.serves("m0") and "it may have v2 keys" in member.log_text(member.log_start)
         cluster.flags = ("--v2-deprecation=write-only-drop-data",)
         assert not methods.import_members(cluster)
         assert cluster.contents() == contents

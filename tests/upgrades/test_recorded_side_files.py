@@ -4,8 +4,8 @@ from unittest.mock import Mock
 
 from pyetcd.migrate.engine.foreign_key_log import ForeignKeyLog
 
-from pyetcd.server.datadir.import_etcd import UNCONFIRMED
-from pyetcd.server.datadir.membership_repair import import_status, lost_voters
+from pyetcd.server.datadir.membership_repair import lost_voters, read_proven_members
+from pyetcd.server.datadir.origin import UNCONFIRMED, Origin, import_status, read_origin
 from tests.upgrades.record import RECORDED
 
 SAMPLE = RECORDED / "side-files" / "86cb6b6"
@@ -19,3 +19,10 @@ def test_recorded_import_stays_unconfirmed_and_keeps_its_disputed_voters():
 
 def test_recorded_log_of_foreign_keys_returns_the_keys_of_each_revision():
     assert [ForeignKeyLog(SAMPLE).load(each) for each in (2, 4)] == [{b"a", b"b"}, {b"b", b"c"}]
+
+
+def test_recorded_directories_keep_their_origin_and_their_repair():
+    repaired, created = (str(SAMPLE.with_name(name)) for name in ("repaired", "created"))
+    assert read_origin(str(SAMPLE)) is Origin.OLD_IMPORT
+    assert read_origin(repaired) is read_origin(created) is Origin.VERIFIED
+    assert read_proven_members(repaired) == ({0x1A, 0x2B}, {0x3C})

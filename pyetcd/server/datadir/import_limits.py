@@ -25,7 +25,8 @@ def import_problems(found: ImportedMemberInfo, *, has_peers: bool, is_forced: bo
     if found.v2_keys and not drops_v2:
         more = f" and {len(found.v2_keys) - _SHOWN_KEYS} more" if len(found.v2_keys) > _SHOWN_KEYS else ""
         yield (
-            f"it has v2 keys ({', '.join(map(repr, found.v2_keys[:_SHOWN_KEYS]))}{more}), and pyetcd has no v2 API. "
+            f"it may have v2 keys ({', '.join(map(repr, found.v2_keys[:_SHOWN_KEYS]))}{more}), "
+            "and pyetcd has no v2 API. "
             "Move this data to the v3 API, or pass --v2-deprecation=write-only-drop-data to import without it"
         )
     if has_peers:

@@ -20,7 +20,16 @@ from pyetcd.member.applier import CONF_STATE, CONSISTENT_INDEX, TERM
 from pyetcd.server.datadir.etcd_directory import EtcdDirectory, ImportedMemberInfo, UnusableDirectory, read_tail
 from pyetcd.server.datadir.force_new_cluster import membership_after
 from pyetcd.server.datadir.hide_wal_from_etcd import find_segment_directory
-from pyetcd.server.datadir.import_etcd import MEMBERS, RECORD, UNCONFIRMED, VERIFIED
+from pyetcd.server.datadir.origin import (
+    MEMBERS,
+    RECORD,
+    UNCONFIRMED,
+    VERIFIED,
+    Origin,
+    import_status,
+    read_import_record,
+    read_origin,
+)
 from pyetcd.server.datadir.raft_members import (
     KEY_WRITES,
     added_member,
@@ -42,6 +51,7 @@ from pyetcd.storage.wal_reader import CorruptWal, SnapshotRecord
 
 DISPUTED = "disputed-voters"
 """A file with the IDs of the learners that a peer has listed as voters."""
+PROVEN_VOTERS, FORMER_MEMBERS = "proven-voters", "former-members"
 
 
 class NotChecked(Exception):
@@ -52,28 +62,28 @@ class Repair(NamedTuple):
     """The true membership of an imported member.
 
     ``may_have_diverged`` is true if the member may have committed entries without a true quorum.
+    ``former`` has the IDs that etcd's database listed, but that are no members.
     """
 
     membership: Membership
     is_needed: bool
     may_have_diverged: bool
-
-
-def import_status(member: str) -> str | None:
-    """Return VERIFIED, UNCONFIRMED, "" for an earlier version's import, or None if ``member`` was not imported."""
-    record = _read_record(member)
-    return str(record.get(MEMBERS, "")) if record else None
+    former: frozenset[int] = frozenset()
 
 
 def set_import_status(member: str, status: str) -> None:
-    write_atomically(Path(member, RECORD), json.dumps(_read_record(member) | {MEMBERS: status}, indent=1))
+    _update_record(member, {MEMBERS: status})
 
 
-def _read_record(member: str) -> dict[str, Any]:
-    try:
-        return dict(json.loads(Path(member, RECORD).read_bytes()))
-    except (FileNotFoundError, ValueError, TypeError):
-        return {}
+def _update_record(member: str, fields: dict[str, Any]) -> None:
+    write_atomically(Path(member, RECORD), json.dumps(read_import_record(member) | fields, indent=1))
+
+
+def read_proven_members(member: str) -> tuple[set[int], set[int]]:
+    """Return the voters and the former members that a repair has found. Other directories have neither."""
+    record = read_import_record(member)
+    voters, former = ({int(id, 16) for id in record.get(name, ())} for name in (PROVEN_VOTERS, FORMER_MEMBERS))
+    return voters, former
 
 
 def find_repair(data_dir: str, wal_dir: str, member: str, wal: str, backend: Backend) -> Repair:
@@ -81,7 +91,7 @@ def find_repair(data_dir: str, wal_dir: str, member: str, wal: str, backend: Bac
 
     Raises NotChecked if the original files are missing, unreadable or changed.
     """
-    original = _read_original(data_dir, wal_dir, _read_record(member).get("consistent-index"))
+    original = _read_original(data_dir, wal_dir, read_import_record(member).get("consistent-index"))
     stored, imported = stored_membership(backend), original.membership
     if is_same_membership(original.stored, imported):
         return Repair(stored, False, False)
@@ -91,7 +101,9 @@ def find_repair(data_dir: str, wal_dir: str, member: str, wal: str, backend: Bac
     true.removed -= true.members.keys()
     voters, believed = true.conf_state().voters, stored.conf_state().voters
     is_unsafe = has_smaller_quorum(believed, voters) if replayed else not set(voters) <= set(believed)
-    return Repair(true, not is_same_membership(true, stored), is_unsafe)
+    added = membership_after(imported.members, imported.removed, original.contents.entries).members
+    former = frozenset(original.stored.members).difference(imported.members, added, true.members)
+    return Repair(true, not is_same_membership(true, stored), is_unsafe, former)
 
 
 def has_smaller_quorum(believed: Iterable[int], voters: Iterable[int]) -> bool:
@@ -166,6 +178,8 @@ def _correct_records(original: ImportedMemberInfo, stored: Membership) -> Member
 
 def apply_repair(repair: Repair, member: str, backend: RocksBackend, files: FileOps) -> None:
     """Store the true membership. After a crash at any point, the next startup repeats the repair."""
+    proven = {PROVEN_VOTERS: repair.membership.conf_state().voters, FORMER_MEMBERS: repair.former}
+    _update_record(member, {name: [f"{id:x}" for id in sorted(ids)] for name, ids in proven.items()})
     if repair.may_have_diverged:
         set_import_status(member, UNCONFIRMED)
     applied, term = (int.from_bytes(backend.get(Bucket.META, key) or b"") for key in (CONSISTENT_INDEX, TERM))
@@ -184,9 +198,10 @@ def lost_voters(member: str, backend: Backend, membership: Membership) -> set[in
     These records show that the membership is wrong, but they are too incomplete for a repair.
     """
     voters: set[int] = set()
-    with suppress(FileNotFoundError):
-        voters.update(int(id, 16) for id in Path(member, DISPUTED).read_text().split())
-    if not import_status(member):
+    if (origin := read_origin(member)) is Origin.OLD_IMPORT:
+        with suppress(FileNotFoundError):
+            voters.update(int(id, 16) for id in Path(member, DISPUTED).read_text().split())
+    if origin is not Origin.VERIFIED and import_status(member) != UNCONFIRMED:
         applied = int.from_bytes(backend.get(Bucket.META, CONSISTENT_INDEX) or b"")
         voters.update(json.loads(backend.get(Bucket.META, CONF_STATE) or b"{}").get("voters") or ())
         for record, _ in saved_snapshots(os.path.join(member, "snap")):

@@ -50,7 +50,8 @@ def fetch_join_info(config: Config, resolve: Resolver = resolve_host) -> JoinInf
         raise ConfigError(f'couldn\'t find local name "{config.name}" in the initial cluster configuration')
     urls = sorted(str(url) for entry, urls in cluster.items() if entry != config.name for url in urls)
     with startup_requests(config, _REQUEST_TIMEOUT) as requests:
-        found = next(requests.get(([url] for url in urls), "/members", parse_members), None)
+        responses = requests.get(([url] for url in urls), "/members", parse_members)
+        found = next((each for each in responses if each[1]), None)
     if found is None:
         raise ConfigError(UNREACHABLE)
     cluster_id, members = found
@@ -136,7 +137,8 @@ def _match(
 
 def parse_members(response: HTTPResponse) -> tuple[int, list[MemberInfo]]:
     """Return the cluster ID and the members from a response to ``/members``."""
-    members = [MemberInfo.from_json(json.dumps(row).encode()) for row in response.json()]
+    rows = response.json() or ()  # An etcd member that has restarted before its first snapshot sends null.
+    members = [MemberInfo.from_json(json.dumps(row).encode()) for row in rows]
     return int(response.headers["x-etcd-cluster-id"], 16), members
 
 

@@ -1,4 +1,4 @@
-"""Compares a member's voters with those of its peers while the member lists a learner."""
+"""Compares a member's voters with those of its peers while it lists a learner. Verified members skip this."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from pyetcd.errors import ConfigError
 from pyetcd.server.datadir.membership_repair import record_dispute
+from pyetcd.server.datadir.origin import Origin
 from pyetcd.server.datadir.raft_members import format_ids
 from pyetcd.state.cluster.membership import MemberInfo, Membership
 
@@ -19,6 +20,11 @@ REMEDY = (
     "No data was discarded. Stop this member, and save its data with 'pyetcd snapshot save FILE --data-dir DIR'. Then "
     "replace the member, or pass --force-new-cluster to make its data the only copy. See 'Check a cluster that was "
     "migrated from etcd' in the upgrade guide"
+)
+POSSIBLE_DISPUTE = (
+    "a peer lists learners of this member as voters. That is harmless if this member is lagging, or after 'etcdctl "
+    "member update' for an etcd learner. Otherwise, see 'Check a cluster that was migrated from etcd' in the upgrade "
+    "guide"
 )
 
 
@@ -51,11 +57,8 @@ async def unless_disputed(
         yield piece
 
 
-async def watch_voters(member: Member, peers: PeerRequests, directory: str) -> None:
-    """Log disagreements, and raise ConfigError once the member must stop, because it acts as the only voter.
-
-    ``directory`` is the member's directory, or "" for a member in memory.
-    """
+async def watch_voters(member: Member, peers: PeerRequests, directory: str, origin: Origin) -> None:
+    """Log disagreements. Raise ConfigError if an old import must stop, because it acts as the only voter."""
     reported: set[int] = set()
     while True:
         await peers.sleep(POLL_SECONDS)
@@ -70,10 +73,9 @@ async def watch_voters(member: Member, peers: PeerRequests, directory: str) -> N
         await peers.sleep(POLL_SECONDS)
         if member.applied_index < last or member.membership.conf_state() != before:
             continue
-        if before.voters == (member.id,):
-            if directory:
-                record_dispute(directory, disputed)
+        if before.voters == (member.id,) and origin is Origin.OLD_IMPORT:
+            record_dispute(directory, disputed)
             raise ConfigError(describe_dispute(disputed))
         if disputed != reported:
             reported = disputed
-            member.log.warn(f"unless this member is only lagging, {describe_dispute(disputed)}")
+            member.log.warn(POSSIBLE_DISPUTE, learners=format_ids(disputed))

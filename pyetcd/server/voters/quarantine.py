@@ -13,8 +13,8 @@ from pyetcd.event_loop_interface import run_in_slices
 from pyetcd.member.applier import TERM
 from pyetcd.member.member import Member
 from pyetcd.pb import raft_pb2 as raft
-from pyetcd.server.datadir.import_etcd import VERIFIED
 from pyetcd.server.datadir.membership_repair import set_import_status
+from pyetcd.server.datadir.origin import VERIFIED
 from pyetcd.server.peers.peer_requests import PeerRequests
 from pyetcd.server.voters.disagreement import REMEDY
 from pyetcd.state.mvcc.backend import Bucket

@@ -10,7 +10,7 @@ from pyetcd.operations.config.config import Config
 from pyetcd.operations.logs.logger import Logger
 from pyetcd.server.datadir import membership_repair as repairs
 from pyetcd.server.datadir.force_new_cluster import membership_after
-from pyetcd.server.datadir.import_etcd import UNCONFIRMED, VERIFIED
+from pyetcd.server.datadir.origin import UNCONFIRMED, Origin, import_status, read_origin
 from pyetcd.server.datadir.raft_members import format_ids, stored_membership
 from pyetcd.server.voters.disagreement import describe_dispute, disputed_learners
 from pyetcd.state.mvcc.backend import Backend
@@ -21,8 +21,6 @@ from pyetcd.storage.rocksdb_backend import RocksBackend
 
 def repair_import(config: Config, log: Logger, directory: DataDirectory, backend: RocksBackend, files: FileOps) -> bool:
     """Repair an earlier version's import if possible. Return whether a quorum must still confirm the member's data."""
-    if repairs.import_status(directory.member) in (None, VERIFIED):
-        return False
     try:
         repair = repairs.find_repair(config.data_dir, config.wal_dir, directory.member, directory.wal, backend)
     except repairs.NotChecked as error:
@@ -33,7 +31,7 @@ def repair_import(config: Config, log: Logger, directory: DataDirectory, backend
         if repair.is_needed:
             voters = format_ids(repair.membership.conf_state().voters)
             log.warn("repaired the member list from etcd's original files", voters=voters, previous_voters=before)
-    return repairs.import_status(directory.member) == UNCONFIRMED
+    return import_status(directory.member) == UNCONFIRMED
 
 
 def check_voters(
@@ -46,7 +44,7 @@ def check_voters(
     (own_id, cluster_id), stored = ids, stored_membership(backend)
     latest = membership_after(stored.members, stored.removed, entries)
     voters, lost = latest.conf_state().voters, repairs.lost_voters(member, backend, latest)
-    if not lost and voters == (own_id,) and latest.conf_state().learners:
+    if not lost and voters == (own_id,) and latest.conf_state().learners and read_origin(member) is Origin.OLD_IMPORT:
         from pyetcd.server.joining.existing_cluster import fetch_member_lists
 
         others = [each for each in latest.sorted() if each.id != own_id]

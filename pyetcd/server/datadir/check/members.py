@@ -7,8 +7,8 @@ import os
 from pyetcd.member.applier import CONSISTENT_INDEX
 from pyetcd.server.datadir.check.report import Part
 from pyetcd.server.datadir.etcd_directory import read_raft_log
-from pyetcd.server.datadir.import_etcd import UNCONFIRMED
-from pyetcd.server.datadir.membership_repair import NotChecked, find_repair, import_status, lost_voters
+from pyetcd.server.datadir.membership_repair import NotChecked, find_repair, lost_voters
+from pyetcd.server.datadir.origin import UNCONFIRMED, import_status
 from pyetcd.server.datadir.raft_members import format_ids, read_membership, stored_membership
 from pyetcd.state.mvcc.backend import Backend, Bucket
 from pyetcd.storage.wal_reader import CorruptWal
