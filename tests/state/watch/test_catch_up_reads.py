@@ -193,7 +193,7 @@ def test_watchers_that_share_a_slow_stream_receive_all_events_that_were_read_bef
         world.stream.create(b"%d" % number, start_revision=1)
     world.sync()
     assert {response.watch_id for response in world.sink.take() if response.events} == set(range(10))
-    assert world.sink.pending < history_scan.BATCH_BYTES + 200_000
+    assert world.sink.pending < history_scan.BATCH_BYTES + history_scan.SLICE_BYTES
 
 
 def test_stream_of_a_backlogged_connection_receives_no_events_after_it_has_filled():
@@ -245,3 +245,21 @@ def test_lagging_watcher_catches_up_on_a_slow_disk_and_takes_long_steps_only_to_
     received = [event.kv.mod_revision for response in world.sink.take() for event in response.events]
     assert received == list(range(2, world.store.revision + 1))
     assert max(durations[len(durations) // 2 :]) < seconds + 0.01
+
+
+@pytest.mark.parametrize("watchers", [1, 3])
+def test_slow_client_pauses_the_scan_before_it_reads_events_that_it_cannot_send(watchers):
+    world = World()
+    for _ in range(4000):
+        world.put(value=bytes(3000))
+    world.sink.reading = False
+    for _ in range(watchers):
+        world.stream.create(b"k", start_revision=1)
+    with counted_reads() as reads:
+        for _ in range(10):
+            world.sync()
+            assert world.sink.pending < history_scan.BATCH_BYTES + history_scan.SLICE_BYTES
+            world.sink.pending = 0
+            world.stream.drained()
+    assert sum(len(response.events) for response in world.sink.take()) == 4000 * watchers
+    assert reads.total() <= 4010  # A scan looks one row ahead.
