@@ -9,7 +9,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import Final, Protocol
 
-from pyetcd.errors import DiskFailure, EtcdError, Stopped
+from pyetcd.errors import DiskFailure, EtcdError, ReadFailure, Stopped
 from pyetcd.member.applier import STALL_POLL_SECONDS
 from pyetcd.member.constructor_arguments import Loop
 from pyetcd.state.mvcc.backend import Backend
@@ -46,6 +46,7 @@ class Compactor:
         self._added = 0
         self._finished = 0
         self._stopped = False
+        self._failed: CompactionJob | None = None
         self.failure: EtcdError | None = None  # the error that stopped the removal of old revisions
         self.on_error: Callable[[Exception], object] = lambda error: loop.failed(error, None)
         """Receives a failed commit or an unexpected exception, after which the member must not continue to write."""
@@ -59,13 +60,21 @@ class Compactor:
         for _ in range(0 if self._queue else EAGER_STEPS):
             if self._run_batch(compaction):
                 return
+        self._enqueue(compaction)
+
+    def _enqueue(self, compaction: CompactionJob) -> None:
         self._queue.append(compaction)
         self._added += 1
         if len(self._queue) == 1:
             self.loop.soon(self._step)
 
     def when_idle(self, action: Callable[[], object]) -> None:
-        """Run ``action`` when all compactions queued so far have removed their revisions from the backend."""
+        """Run ``action`` when all compactions queued so far have removed their revisions from the backend.
+
+        A compaction that an I/O error has stopped is resumed first.
+        """
+        if self._failed is not None and isinstance(self.failure, ReadFailure) and not self._queue:
+            self._enqueue(self._failed)
         if self._finished == self._added:
             action()
         else:
@@ -74,7 +83,7 @@ class Compactor:
     def discard_all(self) -> None:
         """Discard all queued compactions, because the store that they belong to has been replaced."""
         self._queue.clear()
-        self.failure = None
+        self.failure = self._failed = None
         self._finished = self._added
         self._notify_waiters()
 
@@ -116,10 +125,10 @@ class Compactor:
         try:
             is_done = compaction.step(self.batch_limit)
         except EtcdError as error:
-            self.failure = error
+            self.failure, self._failed = error, compaction
             return True
         if is_done:  # A compaction first completes the earlier ones, including any that failed.
-            self.failure = None
+            self.failure = self._failed = None
         return is_done
 
     def _schedule_step(self, pause: bool) -> None:

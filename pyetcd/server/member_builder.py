@@ -80,7 +80,7 @@ def build_parts(config: Config, log: Logger, loop: ServerLoop, state: LoadedStat
         compactions=compactions,
         member=member,
         status=MemberStatus(
-            member, unversioned_storage=config.release.unversioned_storage, damage=state.storage.backend.damage
+            member, unversioned_storage=config.release.unversioned_storage, check_readable=space.check_readable
         ),
         guard=guard,
         services=build_services(config, log, loop, member, compactor, space, guard),

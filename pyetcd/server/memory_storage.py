@@ -77,6 +77,9 @@ class MemoryState(MemoryBackend):
     def damage(self) -> None:
         return None
 
+    def repeat_failed_read(self) -> None:
+        """Do nothing, because no read fails."""
+
     def is_short_of_space(self) -> bool:
         return False
 

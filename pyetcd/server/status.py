@@ -26,12 +26,12 @@ class MemberStatus:
         member: Member,
         *,
         unversioned_storage: bool = False,
-        damage: Callable[[], DamagedState | None] = lambda: None,
+        check_readable: Callable[[Callable[[DamagedState | None], object]], object] = lambda done: done(None),
     ) -> None:
         self.member = member
         self.unversioned_storage = unversioned_storage
         self.id = member.id
-        self._damage = damage
+        self._check_readable = check_readable
         self.suspended = ""  # Why this member rejects all requests. Only a mirror suspends its service.
 
     @property
@@ -160,11 +160,9 @@ class MemberStatus:
             read(self.member.availability.failure)
         elif linearizable and self.suspended:  # Liveness checks still pass, because a restart would not help.
             done(self.suspended)
-        elif linearizable and (damage := self._damage()):
-            read(damage)
         elif linearizable and self.member.store.values.damage:
             read(DamagedState())
         elif linearizable:
-            self.member.linearizable(read)
+            self._check_readable(lambda damage: self.member.linearizable(read) if damage is None else read(damage))
         else:
             read(None)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 
+from pyetcd.errors import DamagedState, ReadFailure
 from pyetcd.go_compat.sizes import human_bytes
 from pyetcd.member.compactor import Compactor
 from pyetcd.operations.logs.logger import Logger
@@ -24,10 +25,24 @@ class StorageUsage:
         self.size = backend.size
         self.size_in_use = backend.size_in_use
         self._backend = backend
+        self._is_repeating_read = False
 
     def rows(self) -> Callable[[str], Iterator[tuple[bytes, bytes]]]:
         """Take a snapshot of the database, and return a function that reads a bucket's rows from that snapshot."""
         return self._backend.snapshot().rows
+
+    def check_readable(self, done: Callable[[DamagedState | None], object]) -> None:
+        """Report any damage. A read with an I/O error is first repeated in the background, because it can hang."""
+
+        def repeated(_: BaseException | None) -> None:
+            self._is_repeating_read = False
+            done(self._backend.damage())
+
+        if isinstance(damage := self._backend.damage(), ReadFailure) and not self._is_repeating_read:
+            self._is_repeating_read = True
+            self._worker.submit(self._backend.repeat_failed_read, repeated)
+        else:
+            done(damage)
 
     def defragment_at_start(self, threshold: int, log: Logger) -> None:
         """Defragment if the database has at least ``threshold`` unused bytes.

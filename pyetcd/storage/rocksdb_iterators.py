@@ -42,7 +42,7 @@ class Cursor:
     def __init__(self, db: Rdict, high: bytes, in_use: object = None) -> None:
         # Attributes are released in this order, so the iterator is destroyed first.
         self._iterator: Any = db.iter(_options(high, 0))
-        self.high = high
+        self._high = high
         self._in_use = in_use
         self.next_key = b""
 

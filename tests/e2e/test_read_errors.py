@@ -17,7 +17,7 @@ pytestmark = pytest.mark.all
 @contextmanager
 def failing_reads(server, when):
     fault = f"-einject=pread64:error=EIO:when={when}"
-    command = ["strace", "-o/dev/null", "-etrace=pread64", fault, f"-p{server.pid}"]
+    command = ["strace", "-f", "-o/dev/null", "-etrace=pread64", fault, f"-p{server.pid}"]
     with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as strace:
         try:
             if "attached" not in (line := strace.stderr.readline()):
@@ -48,25 +48,26 @@ def server(tmp_path):
         yield server
 
 
-@pytest.mark.parametrize("path", ["kv/range", "maintenance/hashkv", "maintenance/hash"])
+@pytest.mark.parametrize("path", ["kv/range", "maintenance/hashkv", "maintenance/hash", "maintenance/snapshot"])
 def test_member_is_unready_only_while_a_read_error_persists(server, path):
     body = b'{"key": "aw==", "revision": 20}'
     with failing_reads(server, "1+"):
         assert b"cannot read the database now" in post(server, path, body)
         assert [status(server, each) for each in ("/readyz", "/health", "/livez")] == [503, 503, 200]
     assert [status(server, each) for each in ("/readyz", "/health")] == [200, 200]
-    assert b"header" in post(server, path, body)
+    assert b"cannot read" not in post(server, path, body)
     server.stop()
     assert "check the disk" in server.log_text() and "restore this member" not in server.log_text()
 
 
-def test_compaction_that_one_read_error_has_stopped_is_completed_by_the_next_with_the_right_hash(server):
+@pytest.mark.parametrize(("revision", "response"), [(30, b"has been compacted"), (40, b"header")])
+def test_next_request_completes_a_compaction_that_a_read_error_has_stopped(server, revision, response):
     def hash_at_30():
         return etcdctl(server.endpoint, "endpoint", "hashkv", "--rev=30").stdout
 
     expected = hash_at_30()
-    with failing_reads(server, "12"):
+    with failing_reads(server, "12+"):
         assert b"cannot read the database now" in post(server, "kv/compaction", b'{"revision": 30, "physical": true}')
     assert status(server, "/readyz") == 200
-    assert b"header" in post(server, "kv/compaction", b'{"revision": 40, "physical": true}')
+    assert response in post(server, "kv/compaction", b'{"revision": %d, "physical": true}' % revision)
     assert expected and hash_at_30() == expected

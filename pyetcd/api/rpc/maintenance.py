@@ -208,13 +208,13 @@ class MaintenanceService:
         if decode(call, rpc.SnapshotRequest, body, STREAM) is None or not self._require_root(call):
             return
         try:
+            version = "" if self.release.unversioned_storage else self._storage_version()
             rows = self.space.rows()
         except EtcdError as error:
             fail(call, error)
             return
         start_time = self.member.now()
         self.durations.open_snapshots += 1
-        version = "" if self.release.unversioned_storage else self._storage_version()
         SnapshotStream(call, rows, version, self.member.soon, partial(self._snapshot_ended, start_time)).step()
 
     def _snapshot_ended(self, start_time: float) -> None:
