@@ -104,7 +104,7 @@ PEERS := .peers/bin
 GO := $(shell go version 2>/dev/null | awk -F. '$$2 + 0 >= 21')
 RUST := $(shell cargo --version 2>/dev/null | awk -F. '$$2 + 0 >= 85')
 # The package is reinstalled when one of these files changes. Other changes take effect through the editable installation.
-PACKAGING := pyproject.toml setup.py $(wildcard migrate/__init__.py backup/__init__.py conformance/__init__.py compat/__init__.py)
+PACKAGING := pyproject.toml setup.py $(wildcard deploy/etcd_proxy.py migrate/__init__.py backup/__init__.py conformance/__init__.py compat/__init__.py)
 LINKS := $(addprefix pyetcd/,backup compat conformance migrate)
 # Multi-node clusters need the Raft extension, which is written in Rust. A single node does not.
 ENGINE := $(if $(RUST),$(VENV)/.engine)

@@ -49,7 +49,7 @@ def plan_route(direction: Direction, options: CutoverOptions, old: Side, new: Si
             blockers.append(f"the route would omit voters of {side.name} with unknown URLs ({unknown}). {LIST_MEMBERS}")
     for host, report in reports.items():
         name = proxies.name(host)
-        if not _leads_to(report, [*voters[old], *voters[new]]):
+        if report["route"] and not _leads_to(report, [*voters[old], *voters[new]]):
             blockers.append(
                 f"{name} routes to {','.join(report['route'])}, which is not known to be {old.name}. Check --proxy. "
                 f"If it is the right proxy, run: {_route_command(proxies, urls[old])}"

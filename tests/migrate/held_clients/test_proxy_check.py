@@ -6,6 +6,7 @@ import signal
 import socket
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from itertools import product
 from pathlib import Path
 
 import pytest
@@ -152,3 +153,10 @@ def test_route_during_the_drain_of_a_ticketed_hold_releases_the_clients(server, 
         assert "routed or restarted" in hold.result()
         assert "A route has canceled the hold, so 1 running" in proxy.log_text()
         assert etcdctl(proxy.endpoint, "put", "a", "1").returncode == 0
+
+
+def test_check_of_two_large_clusters_accepts_every_member_but_not_the_proxy_itself(server, tmp_path):
+    urls = [f"{''.join(scheme)}://{server.endpoint}" for scheme in product("hH", "tT", "tT", "pP")]
+    with HoldingProxy(server.endpoint, tmp_path) as proxy:
+        assert [each["problem"] for each in proxy.check(",".join(urls))["members"].values()] == [""] * 17
+        assert "own address" in problem(proxy, proxy.endpoint)
