@@ -39,6 +39,8 @@ class Release(NamedTuple):
     """Whether Hash, HashKV, Snapshot and Defragment fail with status Unknown and the store's own error message."""
     root_without_permissions: bool = False
     """Whether RoleGet returns no permissions for the ``root`` role unless some were granted."""
+    v1_gateway_errors: bool = False
+    """Whether the JSON gateway writes errors in the format of grpc-gateway v1."""
 
     @property
     def cluster_version(self) -> str:
@@ -64,6 +66,7 @@ RELEASES = {
         unversioned_storage=True,
         bare_maintenance_errors=True,
         root_without_permissions=True,
+        v1_gateway_errors=True,
     ),
 }
 CURRENT = RELEASES["3.7"]

@@ -11,6 +11,7 @@ from functools import partial
 
 from pyetcd.api.http.json_gateway import websocket
 from pyetcd.api.http.json_gateway.call import GatewayCall, Responder
+from pyetcd.api.http.json_gateway.error_formats import CURRENT_ERRORS, V1_ERRORS
 from pyetcd.api.http.json_gateway.metadata import metadata, timeout
 from pyetcd.api.http.json_gateway.request_body import (
     MAX_UNREAD_BYTES,
@@ -25,6 +26,7 @@ from pyetcd.api.http.json_gateway.routes import Route, routes
 from pyetcd.api.http.json_gateway.statuses import StatusError
 from pyetcd.api.http.json_gateway.value_reader import Submit, ValueReader
 from pyetcd.api.http.response_writer import Request, ResponseWriter
+from pyetcd.emulated_versions import CURRENT, Release
 from pyetcd.event_loop_interface import EventLoop
 from pyetcd.transport.http2.grpc_method import Code, Kind, Router
 from pyetcd.transport.http2.send_buffer import Traffic
@@ -52,6 +54,7 @@ class JSONGateway:
         on_error: Callable[[Exception], object],
         submit: Submit,
         has_leader: Callable[[], bool] = lambda: True,
+        release: Release = CURRENT,
     ) -> None:
         """Create the gateway.
 
@@ -66,6 +69,7 @@ class JSONGateway:
         self._loop = loop
         self._on_error = on_error
         self._has_leader = has_leader
+        self._errors = V1_ERRORS if release.v1_gateway_errors else CURRENT_ERRORS
 
     def body_limit(self, method: str, path: str) -> int:
         return self.largest_body if method == "POST" and path in self._routes else 0
@@ -75,7 +79,9 @@ class JSONGateway:
             websocket.upgrade(self.begin_call, self.largest_body, request, writer)
             return
         if request.body is None and request.path in self._routes:
-            send_error(writer, Code.RESOURCE_EXHAUSTED, self._values.too_large(self.largest_body + 1))
+            send_error(
+                writer, Code.RESOURCE_EXHAUSTED, self._values.too_large(self.largest_body + 1), errors=self._errors
+            )
             return
         request_body = self.begin_call(request, writer)
         if request_body is not None:
@@ -83,13 +89,15 @@ class JSONGateway:
 
     def begin_call(self, request: Request, writer: ResponseWriter) -> RequestBody | None:
         """Start the call for a request whose headers have been read. Return None if the request is rejected."""
+        route = None
         try:
             method, is_form = _method(request)
             route = self._route(method, request.path)
             return self._call(route, request, writer, is_form)
         except StatusError as failure:
             leave_unread(writer, MAX_UNREAD_BYTES + 1 if request.body is None else len(request.body))
-            send_error(writer, failure.code, failure.text)
+            response = self._errors.routing if route is None else self._errors.unary
+            writer.respond(response(failure.code, failure.text))
             return None
 
     def _route(self, method: str, path: str) -> Route:
@@ -107,9 +115,9 @@ class JSONGateway:
         trailers = "trailers" in request.headers.get("te", "").lower()
         responder: Responder
         if method.kind is Kind.UNARY:
-            responder = UnaryResponder(writer, route.response, self._loop.soon, trailers)
+            responder = UnaryResponder(writer, route.response, self._loop.soon, trailers, self._errors)
         else:
-            responder = StreamResponder(writer, route.response)
+            responder = StreamResponder(writer, route.response, self._errors)
             trailers = False
         peer = str(writer.peer)  # drops the certificate's common name, which grants no permissions through the gateway
         call = GatewayCall(method, fields, peer, responder, self._traffic, self._on_error)
@@ -118,13 +126,15 @@ class JSONGateway:
         writer.on_drain = call.drained
         if seconds is not None and seconds < _SHORTEST_TIMER:
             call.discard()
-            send_error(writer, Code.DEADLINE_EXCEEDED, "context deadline exceeded", trailers=trailers)
+            send_error(
+                writer, Code.DEADLINE_EXCEEDED, "context deadline exceeded", trailers=trailers, errors=self._errors
+            )
         elif seconds is not None:
             seconds = min(seconds, _LONGEST_TIMER)
             call.set_deadline(self._loop.now() + seconds, self._loop.later(seconds, call.expire))
         rejection = self._router.admit(fields, method)
         kind = StreamBody if method.kind is Kind.BIDI else SingleBody
-        request_body = kind(self._values, call, route.request, writer, trailers)
+        request_body = kind(self._values, call, route.request, writer, trailers, self._errors)
         request_body.is_form = is_form
         if rejection is not None:
             call.fail(*rejection)

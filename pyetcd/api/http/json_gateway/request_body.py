@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from pyetcd.api.http.json_gateway.call import GatewayCall
+from pyetcd.api.http.json_gateway.error_formats import CURRENT_ERRORS, ErrorFormat
 from pyetcd.api.http.json_gateway.message_schema import MessageSchema
 from pyetcd.api.http.json_gateway.response_body import send_error
 from pyetcd.api.http.json_gateway.scanner import Scanner
@@ -27,8 +28,15 @@ class RequestBody:
     """True if the body has already been consumed as a form."""
 
     def __init__(
-        self, values: ValueReader, call: GatewayCall, schema: MessageSchema, writer: ResponseWriter, trailers: bool
+        self,
+        values: ValueReader,
+        call: GatewayCall,
+        schema: MessageSchema,
+        writer: ResponseWriter,
+        trailers: bool,
+        errors: ErrorFormat = CURRENT_ERRORS,
     ) -> None:
+        self._errors = errors
         self._values = values
         self.call = call
         self._schema = schema
@@ -104,16 +112,17 @@ class SingleBody(RequestBody):
         """Respond with an error, without calling the service."""
         if self.call.discard():
             leave_unread(self._writer, self._scanner.buffered)
-            send_error(self._writer, Code.INVALID_ARGUMENT, text, trailers=self._trailers)
+            send_error(self._writer, Code.INVALID_ARGUMENT, text, trailers=self._trailers, errors=self._errors)
 
 
 class StreamBody(RequestBody):
     """The body of a streaming request, in which each JSON value is one request message.
 
-    The first invalid value ends the stream of request messages, as if the client had half-closed the call.
+    The first invalid value ends the stream of request messages, as if the client had half-closed the call. In
+    etcd 3.5, a body that begins with an invalid value fails like a unary request.
     """
 
-    _waits = _ended = _complete = False
+    _waits = _ended = _complete = _has_delivered = False
 
     def feed(self, data: bytes) -> None:
         if not self._ended and not self.is_form:
@@ -151,10 +160,14 @@ class StreamBody(RequestBody):
         if isinstance(outcome, StatusError):
             self._ended = True
             self.call.abandon(outcome.code, outcome.text)
-        elif isinstance(outcome, ValueError):
-            self._half_close()
-        else:
+        elif not isinstance(outcome, ValueError):
+            self._has_delivered = True
             self.call.deliver(outcome)
+        elif self._errors.rejects_invalid_first_message and self.call.open and not self._has_delivered:
+            self.call.cancel()
+            send_error(self._writer, Code.UNKNOWN, str(outcome), errors=self._errors)
+        else:
+            self._half_close()
 
     def _half_close(self) -> None:
         self._ended = True

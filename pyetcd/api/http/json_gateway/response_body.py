@@ -7,13 +7,12 @@ from collections.abc import Callable, Iterable, Iterator
 from google.protobuf.message import DecodeError
 
 from pyetcd.api.http.json_gateway.encode import STREAM, UNARY
+from pyetcd.api.http.json_gateway.error_formats import CURRENT_ERRORS, JSON, ErrorFormat
 from pyetcd.api.http.json_gateway.message_schema import MessageSchema
-from pyetcd.api.http.json_gateway.statuses import HTTP_CODES
 from pyetcd.api.http.response_writer import Response, ResponseWriter
 from pyetcd.response_pause import Pause
 from pyetcd.transport.http2.grpc_method import Code
 
-JSON = {"Content-Type": "application/json"}
 _GRPC_HEADERS = {"Grpc-Metadata-Content-Type": "application/grpc"}
 _TRAILER = "Grpc-Trailer-Content-Type"
 _LARGE = 64 * 1024
@@ -27,7 +26,13 @@ Soon = Callable[[Callable[[], object]], object]
 
 
 def send_error(
-    writer: ResponseWriter, code: int, text: str, *, trailers: bool = False, by_service: bool = False
+    writer: ResponseWriter,
+    code: int,
+    text: str,
+    *,
+    trailers: bool = False,
+    by_service: bool = False,
+    errors: ErrorFormat = CURRENT_ERRORS,
 ) -> None:
     """Send an HTTP error response for the gRPC status ``code`` and the message ``text``.
 
@@ -37,25 +42,27 @@ def send_error(
         by_service: Whether the error comes from a gRPC service instead of the gateway. If true, a streamed response
             ends with a trailer.
     """
-    status = HTTP_CODES.get(code, 500)
-    headers = dict(JSON)
-    if code == Code.UNAUTHENTICATED:
-        headers["Www-Authenticate"] = text
-    body = UNARY.status(code, text)
+    response = errors.unary(code, text)
     if not trailers:
-        writer.respond(Response(status, body, headers))
+        writer.respond(response)
         return
-    if by_service:
-        headers["Trailer"] = _TRAILER
-    writer.begin(status, headers)
-    writer.write(body)
+    writer.begin(response.code, {**response.headers, **({"Trailer": _TRAILER} if by_service else {})})
+    writer.write(response.body)
     writer.end({_TRAILER: "application/grpc"} if by_service else None)
 
 
 class UnaryResponder:
     """Writes the response of a unary call."""
 
-    def __init__(self, writer: ResponseWriter, schema: MessageSchema, soon: Soon, trailers: bool) -> None:
+    def __init__(
+        self,
+        writer: ResponseWriter,
+        schema: MessageSchema,
+        soon: Soon,
+        trailers: bool,
+        errors: ErrorFormat = CURRENT_ERRORS,
+    ) -> None:
+        self._errors = errors
         self._writer = writer
         self._schema = schema
         self._soon = soon
@@ -77,7 +84,7 @@ class UnaryResponder:
         try:
             body = UNARY.encode(b"".join(pieces), self._schema)
         except DecodeError:
-            send_error(writer, Code.INTERNAL, "failed to marshal error message")
+            send_error(writer, Code.INTERNAL, "failed to marshal error message", errors=self._errors)
             return
         if self._trailers:
             writer.begin(200, {**JSON, **_GRPC_HEADERS})
@@ -90,7 +97,7 @@ class UnaryResponder:
         """Do nothing, because a unary response is complete once its message has been sent."""
 
     def fail(self, code: int, text: str, *, by_service: bool) -> None:
-        send_error(self._writer, code, text, trailers=self._trailers, by_service=by_service)
+        send_error(self._writer, code, text, trailers=self._trailers, by_service=by_service, errors=self._errors)
 
 
 class ChunkSender:
@@ -128,7 +135,8 @@ class ChunkSender:
 class StreamResponder:
     """Writes the responses of a streaming call, one per line."""
 
-    def __init__(self, writer: ResponseWriter, schema: MessageSchema) -> None:
+    def __init__(self, writer: ResponseWriter, schema: MessageSchema, errors: ErrorFormat = CURRENT_ERRORS) -> None:
+        self._errors = errors
         self._writer = writer
         self._schema = schema
         self._begun = False
@@ -156,8 +164,9 @@ class StreamResponder:
         self._writer.end()
 
     def fail(self, code: int, text: str, *, by_service: bool) -> None:
-        self._begin(HTTP_CODES.get(code, 500), JSON)
-        self._line(b'{"error":%s}' % STREAM.status(code, text))
+        self._begin(self._errors.http_status(code), JSON)
+        write = self._line if self._errors.ends_stream_with_newline else self._writer.write
+        write(self._errors.stream(code, text))
         self._writer.end()
 
     def _begin(self, code: int, headers: dict[str, str]) -> None:
