@@ -1,13 +1,15 @@
-"""Parse the version that a member reports, and list the etcd fixes that the tools rely on.
+"""Parse the version that a member reports, and list etcd's fixes and the changes that can break clients.
 
 The version limits come from etcd's changelogs and release tags.
 """
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from collections.abc import Callable, Collection, Iterable
+from typing import Literal, NamedTuple
 
 Version = tuple[int, int, int]
+Feature = Literal["auth", "gateway", "keys_only", "peer_urls"]
 
 
 def parse_version(text: str) -> tuple[int, int, int] | None:
@@ -44,7 +46,40 @@ class Fix(NamedTuple):
         return f"etcd {version} {self.defect} (fixed in {self.first_release(version)})"
 
     def _first_for(self, version: Version) -> Version:
-        return next((each for each in self.releases if each[:2] >= version[:2]), self.releases[-1])
+        return _first_for(self.releases, version)
+
+
+def _first_for(releases: tuple[Version, ...], version: Version) -> Version:
+    return next((each for each in releases if each[:2] >= version[:2]), releases[-1])
+
+
+class ClientChange(NamedTuple):
+    """A change in upstream etcd that can break a client that worked before.
+
+    Attributes:
+        name: A short name for summaries.
+        feature: The feature without which no client is affected.
+        effect: A sentence with the affected requests and their new behavior.
+        releases: The first release of each minor version with the change, as for ``Fix``.
+        reverted: The first release of each minor version that no longer has the change.
+    """
+
+    name: str
+    feature: Feature
+    effect: str
+    releases: tuple[Version, ...]
+    reverted: tuple[Version, ...] = ()
+
+    def is_in(self, version: Version) -> bool:
+        is_reverted = self.reverted and version >= _first_for(self.reverted, version)
+        return version >= _first_for(self.releases, version) and not is_reverted
+
+    def describe_releases(self) -> str:
+        since, until = (", ".join(".".join(map(str, v)) for v in each) for each in (self.releases, self.reverted))
+        return f"{since}; reverted in {until}" if until else since
+
+    def describe(self) -> str:
+        return f"{self.effect} (since {self.describe_releases()})"
 
 
 OLDEST_SOURCE = (3, 4, 0)
@@ -66,3 +101,110 @@ CRASH_CONSISTENCY = Fix("can have different data on its members after a crash", 
 WATCH_PROGRESS = Fix("sends unreliable watch progress notifications", ((3, 4, 31), (3, 5, 13)))
 EVENTS_AFTER_COMPACTION = Fix("can omit watch events near a compaction", ((3, 4, 36), (3, 5, 18)))
 FUTURE_WATCH = Fix("can send old events to a watch of a future revision", ((3, 4, 38), (3, 5, 22), (3, 6, 2)))
+
+# A test keeps the table in docs/reference/etcd-versions.md equal to these rows.
+CLIENT_CHANGES = (
+    ClientChange(
+        "tokens for discovery and leases",
+        "auth",
+        "MemberList, Alarm and all lease requests, including LeaseKeepAlive, fail without a valid token",
+        RENEWAL_PERMISSIONS.releases,
+    ),
+    ClientChange(
+        "maintenance permissions",
+        "auth",
+        "Status fails without a valid token, and MoveLeader and Downgrade need the root role",
+        ((3, 4, 42), (3, 5, 28), (3, 6, 0)),
+    ),
+    ClientChange(
+        "root for compactions and alarms",
+        "auth",
+        "Compact and changes to alarms need the root role",
+        RENEWAL_PERMISSIONS.releases,
+    ),
+    ClientChange(
+        "root for Status",
+        "auth",
+        "Status needs the root role",
+        ((3, 4, 42), (3, 5, 28), (3, 6, 0)),
+        reverted=((3, 5, 32), (3, 6, 12)),
+    ),
+    ClientChange(
+        "root for discovery",
+        "auth",
+        "MemberList and listing alarms need the root role",
+        RENEWAL_PERMISSIONS.releases,
+        reverted=((3, 4, 43), (3, 5, 29), (3, 6, 10)),
+    ),
+    ClientChange(
+        "lease permissions",
+        "auth",
+        "LeaseKeepAlive needs write access to the lease's keys, and LeaseLeases needs read access to all leased keys",
+        RENEWAL_PERMISSIONS.releases,
+    ),
+    ClientChange(
+        "LeaseTimeToLive permissions",
+        "auth",
+        "LeaseTimeToLive with the keys option needs read access to the lease's keys",
+        ((3, 4, 26), (3, 5, 9)),
+    ),
+    ClientChange(
+        "nested Txn permissions",
+        "auth",
+        "A nested Txn needs access to the keys that it uses",
+        NESTED_PERMISSIONS.releases,
+    ),
+    ClientChange(
+        "Txn put permissions",
+        "auth",
+        "A put in a Txn needs read access for prev_kv, and write access to the other keys of its lease",
+        ((3, 4, 44), (3, 5, 30), (3, 6, 11)),
+    ),
+    ClientChange(
+        "Watch permissions",
+        "auth",
+        "A Watch of all keys from a start key needs read access to that whole range",
+        ((3, 5, 33), (3, 6, 14), (3, 7, 1)),
+    ),
+    ClientChange(
+        "empty permission ranges",
+        "auth",
+        "RoleGrantPermission rejects an empty key range",
+        ((3, 4, 25), (3, 5, 8)),
+    ),
+    ClientChange(
+        "long passwords",
+        "auth",
+        "UserAdd and UserChangePassword reject a password of more than 72 bytes",
+        ((3, 4, 28), (3, 5, 10)),  # These releases updated the bcrypt library.
+    ),
+    ClientChange(
+        "JSON gateway errors",
+        "gateway",
+        "Errors of the JSON gateway have no 'error' text, and stream errors have 'code' instead of 'grpc_code'",
+        ((3, 6, 0),),
+    ),
+    ClientChange("clients on peer URLs", "peer_urls", "Peer URLs do not serve gRPC clients", ((3, 6, 0),)),
+    ClientChange("keys_only leases", "keys_only", "A Range with keys_only omits the keys' lease IDs", ((3, 7, 0),)),
+)
+CHECK_ADVICE = (
+    "To check an application, use 'pyetcd compat record' and 'pyetcd compat replay', and start the application with "
+    "its production settings on a test server of the new version"
+)
+
+
+def crossed_changes(old: Collection[str], new: str, may_use: Callable[[Feature], bool]) -> list[ClientChange]:
+    """Return the changes that the version ``new`` has and that one of the versions ``old`` lacks.
+
+    An unknown version crosses nothing. ``may_use`` says whether clients can be using a feature. It is called only for
+    crossed changes, so it may send requests.
+    """
+    before, after = list(filter(None, map(parse_version, old))), parse_version(new)
+    crossed = (each for each in CLIENT_CHANGES if after and each.is_in(after) and not all(map(each.is_in, before)))
+    return [each for each in crossed if may_use(each.feature)]
+
+
+def describe_upgrade(old: Collection[str], new: str, changes: Iterable[ClientChange]) -> str:
+    """Return a warning with the affected requests and the way to check an application."""
+    summary = f"moving from etcd {' and '.join(sorted(old))} to {new} can break clients"
+    return ". ".join([summary, *(each.describe() for each in changes), CHECK_ADVICE])
