@@ -10,6 +10,7 @@ from contextlib import closing
 from pathlib import Path
 
 import grpc
+from pyetcd.emulated_versions import RELEASES
 from pyetcd.grpc_client.credentials import BadCertificate
 from rich.console import Console
 from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeElapsedColumn
@@ -95,7 +96,7 @@ def run(arguments: argparse.Namespace) -> int:
 def _apply_baselines(arguments: argparse.Namespace, report: Report, release: Baseline) -> None:
     if release.entries:
         remove_accepted(report.results, release)
-        report.reference = f"etcd {report.version[:3]}"
+        report.reference = f"etcd {RELEASES[report.version[:3]].version}"
     baseline = Baseline([*arguments.baseline, KUBERNETES_PROFILE if arguments.kubernetes else FULL_PROFILE])
     was_tested = remove_accepted(report.results, baseline).__contains__
     report.accepted, report.fixed = baseline.accepted_count, baseline.fixed(was_tested)

@@ -134,7 +134,8 @@ def test_stress_sends_only_kubernetes_requests_to_kine(capsys):
 
 
 @pytest.mark.all
-@pytest.mark.parametrize("name", ["etcd-3.5", "etcd-3.6"])
-def test_older_etcd_passes_when_it_is_compared_with_its_own_version(name):
+@pytest.mark.parametrize(("name", "reference"), [("etcd-3.5", "3.5.33"), ("etcd-3.6", "3.6.14")])
+def test_older_etcd_passes_when_it_is_compared_with_its_own_version(name, reference, capsys):
     cases = "--only=traps/27_one_port", "--only=kv/range_stream"
     assert main(["run", f"--server={require_tool(name)}", "--own-release", *cases]) == 0
+    assert f"matches etcd {reference}" in "".join(capsys.readouterr())

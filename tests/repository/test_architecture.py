@@ -52,7 +52,7 @@ FORBIDDEN_IN_CORE = {
 PROCESS_WIDE = {"signal", "gc", "resource"}  # These modules affect the entire process, which several servers may share.
 ALLOWED_IN_TOOLS = {
     "errors", "pb", "version", "launch", "grpc_client", "remote_cluster", "webui", "durable_files", "command_line",
-    "encryption_keys", "go_compat", "log_interface", "cgroups", "memory_sizing", "installation",
+    "encryption_keys", "go_compat", "log_interface", "cgroups", "memory_sizing", "installation", "emulated_versions",
 }  # fmt: skip
 ALLOWED_IN_COMPAT = ALLOWED_IN_TOOLS | {
     "traffic_recording", "transport.tls", "transport.http2", "transport.net", "backup", "conformance",
