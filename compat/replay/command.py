@@ -13,6 +13,7 @@ from pyetcd.conformance.report.write_reports import write_reports
 from pyetcd.conformance.terminal import pluralize, terminal
 from pyetcd.launch.program import NotReady
 from pyetcd.pb import rpc_pb2 as rpc
+from pyetcd.remote_cluster.versions import crossed_changes
 from pyetcd.traffic_recording.reader import Recording
 from rich.progress import track
 
@@ -78,7 +79,16 @@ def replay(
         PlanRunner(plan, candidate, snapshot, results, show_values, recorded_version).run(steps)
     _add_notes_and_problems(results, plan.index.failure, recorded_version, version)
     _check_coverage(results, plan.index)
-    return ReplayReport(process.name, version, recorded_version, results)
+    # The other features need no warning: keys_only reads are compared, and a recorded client uses no peer URL.
+    features = {"auth": snapshot.has_auth or candidate.has_auth, "gateway": plan.index.has_json_clients}
+    changes = crossed_changes([recorded_version], version, lambda each: features.get(each, False))
+    if changes:
+        results.notes.append(
+            f"Moving from etcd {recorded_version} to {version} can break clients in ways that a recording does not "
+            f"show. {'. '.join(each.describe() for each in changes)}. To check an application, start it with its "
+            "production settings on a test server of the new version."
+        )
+    return ReplayReport(process.name, version, recorded_version, results, plan.index.has_json_clients, changes)
 
 
 @contextmanager

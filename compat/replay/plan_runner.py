@@ -171,6 +171,7 @@ class PlanRunner:
             if not self._expire(self._state.revision + 1):
                 rebuild(events, self._candidate, self._leases, self._state)
             self._results.rebuilt += 1
+            self._results.lock_writes += self._index.claim_lock_write(events)
             self._on_revision_reached(self._state.revision + 1)
             if self._results.rebuilt % DRAIN_INTERVAL == 0:
                 self._watches.drain()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections import Counter, defaultdict
+from collections.abc import Sequence
 from typing import NamedTuple
 from xml.etree import ElementTree
 
@@ -11,11 +12,12 @@ from pyetcd.conformance.baseline import describe_fixed
 from pyetcd.conformance.report.junit import sanitize, to_xml
 from pyetcd.conformance.report.page import render_page
 from pyetcd.conformance.terminal import pluralize
+from pyetcd.remote_cluster.versions import ClientChange
 from rich.console import Console
 
 from ..traffic_analysis.client_identity import ClientIdentity
 from ..traffic_analysis.report_tables import Section, html_parts, print_sections
-from .verdict_counts import SAME, SKIPPED, UNDECIDED, VERDICTS, DifferenceGroup, Results
+from .verdict_counts import DIFFERENT, SAME, SKIPPED, UNDECIDED, VERDICTS, DifferenceGroup, Results
 
 HEADLINES = ("No differences", "Differences found", "Incomplete replay")
 """The result for each exit status."""
@@ -28,6 +30,8 @@ class ReplayReport(NamedTuple):
     version: str
     recorded_version: str
     results: Results
+    has_json_clients: bool = False
+    changes: Sequence[ClientChange] = ()
 
     def groups(self) -> list[tuple[tuple[ClientIdentity, str, str], DifferenceGroup]]:
         return sorted(self.results.differences.items(), key=lambda item: (item[1].example.revision, item[0]))
@@ -50,12 +54,24 @@ class ReplayReport(NamedTuple):
         if accepted := results.baseline.accepted_count:
             text += f", apart from {pluralize(accepted, 'accepted difference')}"
         gaps = [pluralize(totals[each], f"{each} request") for each in (UNDECIDED, SKIPPED) if totals[each]]
-        if results.rebuilt:
+        if unexplained := results.rebuilt - results.lock_writes:
             gaps.append(
-                f"{pluralize(results.rebuilt, 'write')} without a replayed request (for example, writes that bypassed "
+                f"{pluralize(unexplained, 'write')} without a replayed request (for example, writes that bypassed "
                 "the recorder and lease expirations)"
             )
+        if self.has_json_clients:
+            gaps.append("the JSON format of the gateway's responses and errors")
+        if self._has_client_without_discovery():
+            gaps.append("member discovery by clients without a compared MemberList request")
+        if self.changes:
+            names = "; ".join(each.name for each in self.changes)
+            gaps.append(f"how clients react to the changes since etcd {self.recorded_version} ({names})")
         return f"{text}. Not checked: {', '.join(gaps)}." if gaps else f"{text}."
+
+    def _has_client_without_discovery(self) -> bool:
+        verdicts = self.results.verdicts
+        lists = (verdicts.get((client, "Cluster.MemberList"), Counter()) for client, _ in verdicts)
+        return not all(each[SAME] or each[DIFFERENT] for each in lists)
 
     def tables(self) -> list[Section]:
         rows: defaultdict[ClientIdentity, list[tuple[object, ...]]] = defaultdict(list)

@@ -59,6 +59,7 @@ class Results:
         events: The number of watch events that were compared.
         rebuilt: The number of revisions that the replay reconstructed from recorded watch events. The replay
             reconstructs a revision if no replayed request creates that revision.
+        lock_writes: The number of reconstructed revisions that recorded Lock and Campaign requests created.
         has_unchecked_puts: Whether a reconstructed revision has a put, which a lease expiry cannot explain.
         has_compared_hash: Whether the hash of the final data was compared.
         undecoded: The number of requests or connections that the recorder could not decode, by reason.
@@ -74,7 +75,7 @@ class Results:
         self.verdicts: defaultdict[tuple[ClientIdentity, str], Counter[str]] = defaultdict(Counter)
         self.differences: dict[tuple[ClientIdentity, str, str], DifferenceGroup] = {}
         self.reasons: Counter[tuple[str, str, str]] = Counter()
-        self.pending = self.events = self.rebuilt = 0
+        self.pending = self.events = self.rebuilt = self.lock_writes = 0
         self.problems: list[str] = []
         self.notes: list[str] = []
         self._clients = ClientRegistry()

@@ -30,6 +30,7 @@ CREATE TABLE compactions (target INTEGER PRIMARY KEY, revision INTEGER, time REA
 CREATE TABLE compaction_places (target INTEGER PRIMARY KEY, revision INTEGER, time REAL);
 CREATE TABLE leases (id INTEGER PRIMARY KEY, ttl INTEGER);
 CREATE TABLE puts (key BLOB, revision INTEGER, lease INTEGER, PRIMARY KEY (key, revision)) WITHOUT ROWID;
+CREATE TABLE lock_writes (key BLOB, type INTEGER, count INTEGER, PRIMARY KEY (key, type)) WITHOUT ROWID;
 CREATE TABLE auth_changes (began REAL, ended REAL, member TEXT);
 CREATE INDEX auth_changes_by_end ON auth_changes (ended);
 """
@@ -58,6 +59,7 @@ class RecordingIndex:
         is_quota_uncertain: Whether the recorded cluster reached its quota or was defragmented.
         has_fragments: Whether a recorded watch response is a fragment.
         largest_watch_response: The size of the largest recorded watch response, in bytes.
+        has_json_clients: Whether a recorded request used the JSON gateway.
         users: The users who sent a recorded request.
         failure: The reason why the recording is incomplete, or "" if the recording is complete.
     """
@@ -67,7 +69,7 @@ class RecordingIndex:
         self.compacted = self.last_compaction = compacted
         self.final_hash: FinalHash | None = None
         self.failure = ""
-        self.is_quota_uncertain = self.has_fragments = self._has_leased_keys = False
+        self.is_quota_uncertain = self.has_fragments = self.has_json_clients = self._has_leased_keys = False
         self.largest_watch_response = 0
         self._database = database
         self._last_report = (-math.inf, first)
@@ -84,6 +86,7 @@ class RecordingIndex:
         for record in calls:
             if isinstance(record, UnaryCall | WatchRecord):
                 self.users.add(record.origin.user)
+                self.has_json_clients |= record.origin.protocol == "json"
             if isinstance(record, UnaryCall):
                 self._read_exchange(DecodedCall(record))
             elif isinstance(record, WatchRecord):
@@ -119,6 +122,8 @@ class RecordingIndex:
     def _read_exchange(self, exchange: DecodedCall) -> None:
         if exchange.rpc == "Maintenance.Defragment" or infer_cluster_state.NO_SPACE in exchange.call.error:
             self.is_quota_uncertain = True
+        if exchange.rpc in infer_cluster_state.WAITING_RPCS and exchange.request is not None:
+            self._expect_lock_writes(exchange)
         if exchange.response is None:
             return
         call, execute = exchange.call, self._database.execute
@@ -131,6 +136,20 @@ class RecordingIndex:
             self._add_compaction(exchange.request.revision, read_position(exchange.revision, call.time))
         elif infer_cluster_state.changes_auth(exchange.rpc):
             execute("INSERT INTO auth_changes VALUES (?, ?, ?)", (call.began, call.time, call.origin.member))
+
+    def _expect_lock_writes(self, exchange: DecodedCall) -> None:
+        """Note that the server puts a key for a Lock or Campaign request, and deletes that key if the wait fails."""
+        types = (Event.PUT, Event.DELETE) if exchange.response is None else (Event.PUT,)
+        keys = [b"%s/%x" % (exchange.request.name, lease) for lease in infer_cluster_state.leases_of(exchange)]
+        self._database.executemany(
+            "INSERT INTO lock_writes VALUES (?, ?, 1) ON CONFLICT (key, type) DO UPDATE SET count = count + 1",
+            ((key, each) for key in keys for each in types),
+        )
+
+    def claim_lock_write(self, events: Sequence[Event]) -> bool:
+        """Attribute a revision's events to a recorded Lock or Campaign request. Return False if none is left."""
+        query = "UPDATE lock_writes SET count = count - 1 WHERE key = ? AND type = ? AND count > 0"
+        return len(events) == 1 and self._database.execute(query, (events[0].kv.key, events[0].type)).rowcount > 0
 
     def _record_revision(self, time: float, revision: int) -> None:
         """Record that the cluster had reached ``revision`` by ``time``, according to a response or a watch event."""
