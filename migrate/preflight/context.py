@@ -7,6 +7,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal
 
+from pyetcd.emulated_versions import CURRENT
+
 from .facts import ClusterFacts
 from .results import Finding
 from .tls_comparison import TLSFlags
@@ -33,6 +35,7 @@ class Context:
     listen_urls: Sequence[str] = ()
     tls: TLSFlags | None = None
     certificates: Sequence[Finding] = ()  # from the command line, because the checks need the server's TLS code
+    new_version: str = CURRENT.version  # the etcd version that a mirror emulates
     runs_pyetcd: bool = True
     local_members: int = 1
     remote_members: int = 0

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from pyetcd.emulated_versions import CURRENT
 from pyetcd.remote_cluster.client import ClusterClient
 
 from .context import Context
@@ -156,6 +157,7 @@ def make_plan(
     tls: TLSFlags | None = None,
     certificates: Sequence[Finding] = (),
     value_cache_bytes: int = -1,
+    new_version: str = CURRENT.version,
 ) -> Plan:
     """Check the source cluster and this machine, and return the migration plan. The function changes nothing.
 
@@ -172,6 +174,7 @@ def make_plan(
         tls: The new member's TLS settings, or None to skip their comparison with the source.
         certificates: The problems of the new member's certificates.
         value_cache_bytes: The size of the new member's value cache, or a negative number for the default.
+        new_version: The etcd version that the new member emulates.
     """
     fence = "" if once else fence
     source.retry_timeout = TIMEOUT_SECONDS
@@ -190,6 +193,7 @@ def make_plan(
         listen_urls=listen_urls,
         tls=tls,
         certificates=certificates,
+        new_version=new_version,
     )
     findings, usage = run_checks(context), facts.collected.get("usage")
     return Plan(findings, fence, copy, source.is_kine, usage if isinstance(usage, SourceUsage) else None)

@@ -18,6 +18,7 @@ from typing import Any
 from pyetcd.remote_cluster.recent_errors import describe_error
 
 from ..errors import MigrateError
+from . import client_changes
 from . import machine_checks as machine
 from . import source_checks as source
 from . import target_checks as target
@@ -96,6 +97,8 @@ CHECKS = (
     Check("quota", machine.check_quota, mirror=WARNS_AT_START),
     Check("memory", machine.check_memory, if_unknown=WARNING, mirror=WARNS_AT_START),
     Check("v2 API", check_v2, if_etcd, mirror=BLOCKS_START, move=BEFORE_COPY),
+    Check(client_changes.SUBJECT, client_changes.check_mirror, if_quorum, WARNING, mirror=WARNS_AT_START),
+    Check(client_changes.SUBJECT, client_changes.check_move, if_quorum, WARNING, move=WARNS_AT_START),
     Check("seed", target.check_seed, move=BEFORE_COPY),
     Check("prefix", target.check_shared_fence, always, move={"plan": WARNING, "cutover": BLOCKER, "rollback": BLOCKER}),
     Check("target", target.check_server, always, move=BEFORE_COPY),

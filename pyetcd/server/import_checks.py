@@ -16,14 +16,15 @@ from pyetcd.errors import ConfigError, sentence
 from pyetcd.operations.config.config import Config
 from pyetcd.server.authentication import token_provider
 from pyetcd.server.certificate_checks import check_client_tls, check_peer_tls
+from pyetcd.server.datadir.import_etcd import ServedAPI
 from pyetcd.server.datadir.import_limits import OLD_PEER_ADVICE
 from pyetcd.state.auth.jwt_keys import BadTokenOptions
 from pyetcd.state.cluster.membership import MemberInfo
 from pyetcd.transport.tls.client_contexts import ServerRejected
 
 
-def check_can_start(config: Config, own_id: int, members: Mapping[int, MemberInfo]) -> None:
-    """Raise ConfigError if the member ``own_id`` could not work with ``config`` after an import."""
+def check_can_start(config: Config, own_id: int, members: Mapping[int, MemberInfo]) -> ServedAPI:
+    """Return what the member ``own_id`` will serve after an import, or raise ConfigError if ``config`` cannot work."""
     problems = [*_flag_problems(config), *(each.text for each in check_client_tls(config) if each.is_serious)]
     if members.keys() != {own_id}:
         from pyetcd.server.joining.existing_cluster import has_old_peer
@@ -38,6 +39,7 @@ def check_can_start(config: Config, own_id: int, members: Mapping[int, MemberInf
             f"cannot import {config.data_dir}: {'. Also, '.join(dict.fromkeys(problems))}. "
             "etcd's data was not modified, so etcd can still start on it"
         )
+    return ServedAPI(config.release.version, config.enable_grpc_gateway)
 
 
 def _flag_problems(config: Config) -> Iterator[str]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from ...preflight import client_changes
 from ...preflight import machine_checks as machine
 from ...preflight import source_checks as source
 from ...preflight.results import BLOCKER, WARNING
@@ -18,6 +19,7 @@ CHECKS = (
     Check("versions", lambda each: replacement.check_versions(each.view, each.runs_pyetcd), replace=BLOCKS_START),
     Check("alarms", source.check_alarms, if_etcd, replace=BLOCKS_START),
     Check("auth", source.check_auth, if_quorum, replace=BLOCKS_ROLLBACK),
+    Check(client_changes.SUBJECT, replacement.check_client_changes, if_quorum, WARNING, replace=EVERY_STEP),
     Check("clocks", replacement.check_clocks, replace=BLOCKS_START),
     Check("new members", replacement.check_new_members, replace=BLOCKS_ROLLBACK),
     Check("stored members", check_stored_members, replace={**BEFORE_COPY, "resume": BLOCKER}),

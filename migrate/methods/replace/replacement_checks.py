@@ -7,14 +7,17 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Any
 
-from pyetcd.remote_cluster.versions import OLDEST_PEER, STALE_MEMBERS, parse_version
+from pyetcd.emulated_versions import CURRENT, RELEASES
+from pyetcd.remote_cluster.versions import OLDEST_PEER, STALE_MEMBERS, crossed_changes, parse_version
 
 from ...errors import MigrateError
 from ...formatting import format_size
 from ...local_host import is_local_host
+from ...preflight.client_changes import compare_versions, may_use
 from ...preflight.context import Context, Method
 from ...preflight.machine_checks import is_port_in_use
 from ...preflight.results import BLOCKER, OK, WARNING, Finding
@@ -24,10 +27,12 @@ from .member_pairing import peer_host
 from .membership import MembershipClient
 from .membership_model import ClusterView, MemberAddress, MemberPair, MemberView, StoredMembers
 from .new_member_command_line import oldest_release
+from .server_flags import flag_values
 from .steps import next_step
 from .tls_settings import check_tls
 
 NEWEST = (3, 8, 0)
+COMPLETION = "completion"
 CLOCK_WARNING, CLOCK_BLOCKER = 2.0, 60.0
 """Clock skew limits in seconds. etcd warns from one second, and larger skews affect tokens and certificates."""
 LISTS_STALE_MEMBERS = "3.6"
@@ -56,6 +61,17 @@ class ReplacementContext(Context):
     def to_start(self) -> list[MemberPair]:
         """The pairs whose new member may still have to be started or restarted."""
         return [each for each in self.pairs if next_step(self.view, each) and (each.completes or not each.stays)]
+
+    @property
+    def member_version(self) -> str:
+        """The etcd version that the new members have after this step, or "" if it is unknown."""
+        if not self.runs_pyetcd:
+            return str(self.settings["version"])
+        return self.emulated_version("" if self.step == "complete" else oldest_release(self.view.members))
+
+    def emulated_version(self, release: str = "") -> str:
+        """Return the version that pyetcd reports for the minor version ``release``, which a server flag overrides."""
+        return RELEASES.get(flag_values(self.settings["flags"]).get("compat-release", release), CURRENT).version
 
     @property
     def size(self) -> int:
@@ -126,12 +142,20 @@ def check_versions(view: ClusterView, runs_pyetcd: bool = True) -> Iterator[Find
     if len(releases) > 1:
         text = f"the cluster has mixed versions ({', '.join(sorted(releases))}); finish the upgrade or downgrade first"
         yield Finding("versions", BLOCKER, text)
-    elif releases and runs_pyetcd:
-        yield Finding(
-            "versions",
-            OK,
-            f"the new members will emulate etcd {oldest_release(view.members)} to match the current members",
-        )
+    elif runs_pyetcd and (release := RELEASES.get(oldest_release(view.members))):
+        yield Finding("versions", OK, f"the new members will emulate etcd {release.version}")
+
+
+def check_client_changes(context: ReplacementContext) -> Iterator[Finding]:
+    """Warn about the changes that this step crosses, and announce those that ``complete`` will cross."""
+    if context.is_rollback:
+        return
+    old, new = {each.version for each in context.view.members if each.is_healthy}, context.member_version
+    yield from compare_versions(context.source, old, new)
+    final = context.emulated_version() if context.runs_pyetcd else new
+    if later := crossed_changes([new], final, partial(may_use, context.source)):
+        text = f"'pyetcd migrate replace complete' later upgrades the members to etcd {final}, which can break clients"
+        yield Finding(COMPLETION, OK, ". ".join([text, *(each.effect for each in later)]))
 
 
 def check_clocks(context: ReplacementContext) -> Iterator[Finding]:

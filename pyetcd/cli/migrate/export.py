@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import os
 import sys
+from contextlib import suppress
 from pathlib import Path
 
 from pyetcd.remote_cluster.connection_flags import access_from_args, split_endpoints
@@ -21,6 +22,8 @@ def export(args: argparse.Namespace) -> int:
     from pyetcd.cli.migrate.config import lock_data_dir
     from pyetcd.migrate.errors import MigrateError
     from pyetcd.migrate.methods.export import Export
+    from pyetcd.migrate.preflight.client_changes import check_export
+    from pyetcd.migrate.preflight.facts import UNKNOWN, ClusterFacts
     from pyetcd.migrate.runner.control_socket import ControlSocket
     from pyetcd.migrate.state.state_file import StateFile
     from pyetcd.operations.logs.logger import Logger
@@ -44,6 +47,10 @@ def export(args: argparse.Namespace) -> int:
             connect(cluster, FIRST_CONTACT_SECONDS)
         except (MigrateError, grpc.RpcError) as error:
             raise MigrateError(f"cannot connect to the {name}: {describe_error(error)}") from None
+    if "source" in clusters:
+        with suppress(*UNKNOWN):  # The export reports a cluster that rejects requests.
+            for each in check_export(ClusterFacts(source, quick=True), ClusterFacts(target, quick=True)):
+                running.log.warn(f"export: {each.subject}", problem=each.text)
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, lambda *_: running.stop())
     control = ControlSocket(data_dir, {"status": running.status}, running.errors)

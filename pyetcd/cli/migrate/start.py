@@ -110,6 +110,7 @@ class StartCommand:
         self._lock_fd = lock_data_dir(choices.data_dir, MIGRATE_KINDS)
         self._state_file = StateFile(Path(choices.data_dir))
         self._migration = Migration(self._options, self._state_file, MirrorBuilder(config), log)
+        self._migration.preparer.checks.new_version = config.release.version
         self._copy_once = FinalTask(self._verify)
         self._ui_url = ""
 

@@ -144,11 +144,12 @@ def test_replacement_with_upstream_etcd_upgrades_by_one_minor_version_only(tmp_p
 def test_quota_of_etcd_3_5_and_saved_flags_survive_a_completion_with_another_flag(tmp_path, quota):
     flag = f"--quota-backend-bytes={quota}"
     with Cluster("5", tmp_path, [flag]) as cluster, ReplaceCommand(cluster, tmp_path) as replacing:
-        replacing.run("start", *replacing.flags, "--max-txn-ops=500")
+        output = replacing.run("start", *replacing.flags, "--max-txn-ops=500")
+        assert "later upgrades the members" in output and "client changes" not in output
         assert "p0 cannot start" in replacing.run("complete", "--mistyped", status=1)
         assert "already has a WAL" in replacing.run("complete", f"--wal-dir={tmp_path}/wal", status=1)
         assert replacing.status()["state"] == "over"
-        replacing.run("complete", "--log-level=warn")
+        assert "Warning: client changes" in replacing.run("complete", "--log-level=warn")
         words = (replacing.data_dir / "p0.command").read_text().split()
         assert {flag, "--max-txn-ops=500", "--log-level=warn"} <= set(words)
 
