@@ -23,6 +23,7 @@ MAX_KEY_BYTES = 512
 MAX_LENGTH = 4096
 """No further field or operation is formatted once the text has this many characters."""
 
+_SECRET_FIELDS = frozenset(("value", "password", "hashedPassword"))
 _REDACTORS = {
     "lease_grant": lambda r: f"ttl:{r.TTL}-second id:{_hex(r.ID)}",
     "lease_revoke": lambda r: f"id:{_hex(r.ID)}",
@@ -47,9 +48,13 @@ def entry_text(field: str, request: Any, request_id: int = 0) -> str:
 
 
 def message_text(message: Any, room: int = MAX_LENGTH) -> str:
-    """Format a message as one line of protobuf text."""
+    """Format a message as one line of protobuf text. At any depth, values become sizes, and passwords are omitted."""
     parts: list[str] = []
     for field, value in message.ListFields():
+        if field.name == "value":
+            parts.append(f"value_size:{len(value)}")
+        if field.name in _SECRET_FIELDS:
+            continue
         for each in value if is_repeated(field) else (value,):
             if room <= 0:
                 return "  ".join((*parts, "..."))

@@ -15,6 +15,7 @@ from pyetcd.member.proposal import Proposal
 from pyetcd.operations.logs.logger import Level, Logger, LogOutput
 from pyetcd.operations.request_telemetry.request_format import entry_text, message_text, put_text, txn_text
 from pyetcd.operations.request_telemetry.request_log import ApplyLogger, TraceLogger
+from pyetcd.pb import mirror_pb2
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.state.apply.result import ApplyResult
 
@@ -115,3 +116,10 @@ def test_slow_write_or_read_is_logged_with_the_duration_of_its_steps(log: Log) -
     assert (put["level"], put["operation"], put["detail"]) == ("info", "put", "{key:k; req_size:6; }")
     assert put["steps"] == ["'process raft request'  (duration: 200ms)"] and put["step_count"] == 1
     assert (read["operation"], read["detail"]) == ("range", "{range_begin:a; range_end:b; }")
+
+
+def test_entry_of_a_mirror_is_logged_without_values_and_password_hashes():
+    event = {"kv": {"key": b"k", "value": b"secret"}, "prev_kv": {"value": b"older"}}
+    entry = mirror_pb2.MirrorRequest(events=[event], auth={"users": [{"name": b"anna", "password": b"hash"}]})
+    expected = 'events:{kv:{key:"k"  value_size:6}  prev_kv:{value_size:5}}  auth:{users:{name:"anna"}}'
+    assert message_text(entry) == expected
