@@ -141,9 +141,10 @@ def primary_side(data_dir: Path) -> StateFile:
 
 
 def recover_after_exit(data_dir: Path) -> None:
-    """Release the clients of a migration process that has just died, unless a new process has taken over."""
-    poll(lambda: not _is_running(data_dir), EXIT_SECONDS, PAUSE_SECONDS)
-    remove_leftover_fence(data_dir)
+    """Release the held clients of a migration process that has just died, unless a new process has taken over."""
+    if StateFile(data_dir).get("pending_route"):
+        poll(lambda: not _is_running(data_dir), EXIT_SECONDS, PAUSE_SECONDS)
+        remove_leftover_fence(data_dir)
 
 
 def remove_leftover_fence(data_dir: Path) -> None:
