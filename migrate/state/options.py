@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from pyetcd.emulated_versions import CURRENT
 from pyetcd.remote_cluster.client import AccessSettings
 
 
@@ -20,6 +21,7 @@ class MigrationOptions:
     tls: Mapping[str, str] = field(default_factory=dict)  # the new member's TLS settings by flag name
     quota_bytes: int = 0  # --quota-backend-bytes
     value_cache_bytes: int = -1  # --value-cache-bytes
+    new_version: str = CURRENT.version  # the etcd version that the new member emulates
     data_dir: Path
     access: AccessSettings = field(default_factory=AccessSettings)
     max_rate: float = 0.0  # bytes per second for the initial copy, or 0 for no limit

@@ -23,13 +23,13 @@ Row = tuple[bytes, bytes]
 
 
 def unchecked_rows(db: Rdict, low: bytes, high: bytes, readahead: int = 0) -> Iterator[Row]:
-    """Return the rows of ``[low, high)``. This is faster than a Cursor, but a read error silently ends the rows."""
+    """Return the rows of ``[low, high)``. This is the fastest way, but a read error silently ends the rows."""
     items: Any = db.items(from_key=low, read_opt=_options(high, readahead))
     owner: Any = repeat(high, 0)  # It yields nothing, and the chain holds it until the items have ended.
     return chain(items, owner)
 
 
-class Cursor:
+class RocksCursor:
     """Reads the rows before ``high`` as they were when the cursor was created. Read errors raise an exception.
 
     Args:

@@ -8,13 +8,13 @@ import pytest
 
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.storage.rocksdb_backend import RocksBackend
-from pyetcd.storage.rocksdb_iterators import Cursor, unchecked_rows
+from pyetcd.storage.rocksdb_iterators import RocksCursor, unchecked_rows
 from tests.upstream_tools import ROOT
 
 
 @pytest.mark.parametrize(
     "begin",
-    [lambda db, high: unchecked_rows(db, b"", high), lambda db, high: Cursor(db, high).rows(b"", 0)],
+    [lambda db, high: unchecked_rows(db, b"", high), lambda db, high: RocksCursor(db, high).rows(b"", 0)],
     ids=["unchecked", "cursor"],
 )
 def test_unfinished_iterator_holds_a_reference_to_its_bound(tmp_path, begin):

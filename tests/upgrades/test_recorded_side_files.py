@@ -5,7 +5,7 @@ from unittest.mock import Mock
 from pyetcd.migrate.engine.foreign_key_log import ForeignKeyLog
 
 from pyetcd.server.datadir.membership_repair import lost_voters, read_proven_members
-from pyetcd.server.datadir.origin import UNCONFIRMED, Origin, import_status, read_origin
+from pyetcd.server.datadir.origin import UNCONFIRMED, DirectoryOrigin, import_status, read_origin
 from tests.upgrades.record import RECORDED
 
 SAMPLE = RECORDED / "side-files" / "86cb6b6"
@@ -23,6 +23,6 @@ def test_recorded_log_of_foreign_keys_returns_the_keys_of_each_revision():
 
 def test_recorded_directories_keep_their_origin_and_their_repair():
     repaired, created = (str(SAMPLE.with_name(name)) for name in ("repaired", "created"))
-    assert read_origin(str(SAMPLE)) is Origin.OLD_IMPORT
-    assert read_origin(repaired) is read_origin(created) is Origin.VERIFIED
+    assert read_origin(str(SAMPLE)) is DirectoryOrigin.OLD_IMPORT
+    assert read_origin(repaired) is read_origin(created) is DirectoryOrigin.VERIFIED
     assert read_proven_members(repaired) == ({0x1A, 0x2B}, {0x3C})

@@ -8,7 +8,6 @@ from __future__ import annotations
 from collections.abc import Iterable
 from contextlib import suppress
 
-from pyetcd.emulated_versions import CURRENT
 from pyetcd.remote_cluster.client import ClusterClient
 from pyetcd.remote_cluster.recent_errors import Log
 
@@ -27,7 +26,6 @@ class StartupChecks:
     """Logs the problems of the source, and saves them for ``status`` together with a sufficient quota."""
 
     def __init__(self, source: ClusterClient, options: MigrationOptions, state_file: StateFile, log: Log) -> None:
-        self.new_version = CURRENT.version  # the etcd version that the new member emulates
         self._source = source
         self._options = options
         self._state_file = state_file
@@ -88,5 +86,5 @@ class StartupChecks:
             quota_bytes=options.quota_bytes,
             value_cache_bytes=options.value_cache_bytes,
             tls=options.tls,
-            new_version=self.new_version,
+            new_version=options.new_version,
         )

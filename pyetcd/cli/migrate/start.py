@@ -110,7 +110,6 @@ class StartCommand:
         self._lock_fd = lock_data_dir(choices.data_dir, MIGRATE_KINDS)
         self._state_file = StateFile(Path(choices.data_dir))
         self._migration = Migration(self._options, self._state_file, MirrorBuilder(config), log)
-        self._migration.preparer.checks.new_version = config.release.version
         self._copy_once = FinalTask(self._verify)
         self._ui_url = ""
 
@@ -327,4 +326,5 @@ def _options(args: argparse.Namespace, choices: MemberSettings, config: Config) 
         tls=tls_flags(config),
         quota_bytes=config.quota_backend_bytes,
         value_cache_bytes=config.value_cache_bytes,
+        new_version=config.release.version,
     )

@@ -25,7 +25,7 @@ from pyetcd.server.datadir.origin import (
     RECORD,
     UNCONFIRMED,
     VERIFIED,
-    Origin,
+    DirectoryOrigin,
     import_status,
     read_import_record,
     read_origin,
@@ -198,10 +198,10 @@ def lost_voters(member: str, backend: Backend, membership: Membership) -> set[in
     These records show that the membership is wrong, but they are too incomplete for a repair.
     """
     voters: set[int] = set()
-    if (origin := read_origin(member)) is Origin.OLD_IMPORT:
+    if (origin := read_origin(member)) is DirectoryOrigin.OLD_IMPORT:
         with suppress(FileNotFoundError):
             voters.update(int(id, 16) for id in Path(member, DISPUTED).read_text().split())
-    if origin is not Origin.VERIFIED and import_status(member) != UNCONFIRMED:
+    if origin is not DirectoryOrigin.VERIFIED and import_status(member) != UNCONFIRMED:
         applied = int.from_bytes(backend.get(Bucket.META, CONSISTENT_INDEX) or b"")
         voters.update(json.loads(backend.get(Bucket.META, CONF_STATE) or b"{}").get("voters") or ())
         for record, _ in saved_snapshots(os.path.join(member, "snap")):

@@ -12,20 +12,21 @@ from pyetcd.storage.file_ops import FileOps
 
 RECORD = "imported.json"
 MEMBERS, VERIFIED, UNCONFIRMED = "members", "verified", "unconfirmed"
+"""A field of RECORD and its values. Without the field, the member list may be wrong (membership_repair.py)."""
 CREATED = "members-verified"
 """An empty file in each directory that a version with correct voters has created, other than by an import."""
 
 
-class Origin(Enum):
+class DirectoryOrigin(Enum):
     VERIFIED = auto()
     OLD_IMPORT = auto()  # It has not been verified since.
     UNKNOWN = auto()  # An earlier version may have taken the voters from an etcd member's snapshot.
 
 
-def read_origin(member: str) -> Origin:
+def read_origin(member: str) -> DirectoryOrigin:
     if (status := import_status(member)) is not None:
-        return Origin.VERIFIED if status == VERIFIED else Origin.OLD_IMPORT
-    return Origin.VERIFIED if os.path.exists(os.path.join(member, CREATED)) else Origin.UNKNOWN
+        return DirectoryOrigin.VERIFIED if status == VERIFIED else DirectoryOrigin.OLD_IMPORT
+    return DirectoryOrigin.VERIFIED if os.path.exists(os.path.join(member, CREATED)) else DirectoryOrigin.UNKNOWN
 
 
 def mark_created(member: str, files: FileOps) -> None:

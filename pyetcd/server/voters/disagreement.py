@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from pyetcd.errors import ConfigError
 from pyetcd.server.datadir.membership_repair import record_dispute
-from pyetcd.server.datadir.origin import Origin
+from pyetcd.server.datadir.origin import DirectoryOrigin
 from pyetcd.server.datadir.raft_members import format_ids
 from pyetcd.state.cluster.membership import MemberInfo, Membership
 
@@ -57,7 +57,7 @@ async def unless_disputed(
         yield piece
 
 
-async def watch_voters(member: Member, peers: PeerRequests, directory: str, origin: Origin) -> None:
+async def watch_voters(member: Member, peers: PeerRequests, directory: str, origin: DirectoryOrigin) -> None:
     """Log disagreements. Raise ConfigError if an old import must stop, because it acts as the only voter."""
     reported: set[int] = set()
     while True:
@@ -73,7 +73,7 @@ async def watch_voters(member: Member, peers: PeerRequests, directory: str, orig
         await peers.sleep(POLL_SECONDS)
         if member.applied_index < last or member.membership.conf_state() != before:
             continue
-        if before.voters == (member.id,) and origin is Origin.OLD_IMPORT:
+        if before.voters == (member.id,) and origin is DirectoryOrigin.OLD_IMPORT:
             record_dispute(directory, disputed)
             raise ConfigError(describe_dispute(disputed))
         if disputed != reported:

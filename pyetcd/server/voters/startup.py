@@ -10,7 +10,7 @@ from pyetcd.operations.config.config import Config
 from pyetcd.operations.logs.logger import Logger
 from pyetcd.server.datadir import membership_repair as repairs
 from pyetcd.server.datadir.force_new_cluster import membership_after
-from pyetcd.server.datadir.origin import UNCONFIRMED, Origin, import_status, read_origin
+from pyetcd.server.datadir.origin import UNCONFIRMED, DirectoryOrigin, import_status, read_origin
 from pyetcd.server.datadir.raft_members import format_ids, stored_membership
 from pyetcd.server.voters.disagreement import describe_dispute, disputed_learners
 from pyetcd.state.mvcc.backend import Backend
@@ -44,7 +44,12 @@ def check_voters(
     (own_id, cluster_id), stored = ids, stored_membership(backend)
     latest = membership_after(stored.members, stored.removed, entries)
     voters, lost = latest.conf_state().voters, repairs.lost_voters(member, backend, latest)
-    if not lost and voters == (own_id,) and latest.conf_state().learners and read_origin(member) is Origin.OLD_IMPORT:
+    if (
+        not lost
+        and voters == (own_id,)
+        and latest.conf_state().learners
+        and read_origin(member) is DirectoryOrigin.OLD_IMPORT
+    ):
         from pyetcd.server.joining.existing_cluster import fetch_member_lists
 
         others = [each for each in latest.sorted() if each.id != own_id]
