@@ -247,9 +247,7 @@ def check_fence(context: Context) -> Iterator[Finding]:
             "fence", BLOCKER, f"cannot block writes to the source with '--fence auth', because {problem}. {advice}"
         )
     elif context.fence == "auth" and (defects := _defects(FENCE_FIXES, version := context.source.status.version)):
-        text = (
-            f"'--fence auth' has limits on etcd {version}, which {defects}. Hold or stop the clients during the cutover"
-        )
+        text = f"'--fence auth' has limits on etcd {version}, which {defects}. Clients must be held or stopped"
         yield Finding("fence", WARNING, text)
 
 

@@ -26,8 +26,10 @@ WRITES = ("Put", "Txn", "DeleteRange", "LeaseGrant", "LeaseRevoke", "Lock", "Unl
 POLL_SECONDS = 0.02
 QUIET_SECONDS = 0.3
 """How long the primary must receive no write or renewal after the held clients have left."""
+STOP_SECONDS = 0.2
+"""How long a client that a custom command has stopped may still write, for example to revoke its lease."""
 SUSPICIOUS_SECONDS = 1.5
-"""The same time if a write or renewal has arrived while they were leaving."""
+"""The time that replaces QUIET_SECONDS after such a write."""
 
 Reading = dict[str, Counters]
 
@@ -69,19 +71,21 @@ class HoldCheck:
 
     def run(self, pause: Pause) -> list[str]:
         """Return warnings once the held clients are gone. Raises MigrateError if clients bypass the hold."""
-        patience, quiet = pause.remaining / 2, QUIET_SECONDS
+        patience, last_write = pause.remaining / 2, None
         if self._options.accept_unfenced_clients:
             patience = min(patience, QUIET_SECONDS)
-        deadline, self._last = pause.seconds + patience, self._read()
-        # Connections take a moment to close, and a client that is being stopped may still revoke its lease.
-        while self._must_leave(traffic := self._observe(pause, POLL_SECONDS)):
-            if pause.seconds > deadline:
+        self._last = self._read()
+        began = read_at = pause.seconds
+        while self._must_leave(traffic := self._observe(pause, POLL_SECONDS)):  # Connections take a moment to close.
+            may_be_stopping = not self._options.proxy and read_at < began + STOP_SECONDS
+            if pause.seconds > began + patience or (traffic.new_writes and not may_be_stopping):
                 return self._report(traffic, is_harmful=True)
-            if traffic.new_writes:
-                quiet = SUSPICIOUS_SECONDS
+            last_write, read_at = traffic if traffic.new_writes else last_write, pause.seconds
         if traffic.usage.observed_members:
-            traffic = self._observe(pause, min(quiet, pause.remaining / 3))
-        return self._report(traffic, is_harmful=bool(traffic.new_writes))
+            traffic = self._observe(
+                pause, min(SUSPICIOUS_SECONDS if last_write else QUIET_SECONDS, pause.remaining / 3)
+            )
+        return self._report(last_write or traffic, is_harmful=bool(traffic.new_writes))
 
     def _must_leave(self, traffic: Traffic) -> bool:
         usage = traffic.usage

@@ -7,6 +7,7 @@ every remaining step is retried until it succeeds.
 from __future__ import annotations
 
 import time
+from contextlib import ExitStack
 from typing import Any
 
 from pyetcd.remote_cluster.recent_errors import describe_error
@@ -52,8 +53,9 @@ class Switch:
     def run(self) -> dict[str, Any]:
         """Return the report. Raises MigrateError if the switch was undone, or if clients cannot use the primary."""
         self.old.require_open()
-        with self._router.mutex:
+        with self._router.mutex, ExitStack() as logins:
             try:
+                self._router.log_in(self.options, self.pause, logins)
                 self.claim()
                 self.prepare()
                 self.protect_leases()

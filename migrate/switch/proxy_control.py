@@ -3,24 +3,27 @@
 from __future__ import annotations
 
 import json
+import os
 import shlex
 import subprocess
 import sys
 import time
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import ExitStack, suppress
-from typing import BinaryIO, NamedTuple, TypedDict
+from contextlib import ExitStack, closing, suppress
+from typing import NamedTuple, TypedDict
+
+from pyetcd.launch.polling import poll
 
 from ..errors import MigrateError
 from ..fencing.run_fence_command import POLL_SECONDS, kill_group, output_file
 
 CHECK_SECONDS = 20.0
 SSH = ("ssh", "-oBatchMode=yes", "-oConnectTimeout=5", "--")
-MARK = "response of the proxy: "  # A login script can print other text first.
+READY, MARK = "waiting for the request", "response of the proxy: "  # A login script can print other text first.
 RELAY = (
-    "import os, socket, sys; os.chdir(sys.argv[1]); s = socket.socket(socket.AF_UNIX); s.connect('control.sock'); "
-    "s.sendall(sys.argv[2].encode() + bytes([10])); text = s.makefile().read(); "
-    f"sys.exit(0 if text == 'ok' else '{MARK}' + text)"
+    f"import os, socket, sys; os.chdir(sys.argv[1]); print('{READY}', flush=True); line = sys.stdin.buffer.readline(); "
+    "line or sys.exit(1); s = socket.socket(socket.AF_UNIX); s.connect('control.sock'); s.sendall(line); "
+    f"text = s.makefile().read(); sys.exit(0 if text == 'ok' else '{MARK}' + text)"
 )
 """This program needs only Python, so the script can be installed anywhere on the proxy's machine."""
 
@@ -46,12 +49,48 @@ class Outcome(NamedTuple):
     has_responded: bool = False
 
 
+class Relay:
+    """A process on the proxy's machine that waits for one request. The constructor raises OSError."""
+
+    def __init__(self, host: str, directory: str) -> None:
+        arguments = ["-I", "-S", "-c", RELAY, directory]
+        command = [*SSH, host, shlex.join(["python3", *arguments])] if host else [sys.executable, *arguments]
+        self._output = output = output_file()
+        self.process = subprocess.Popen(
+            command, bufsize=0, stdin=subprocess.PIPE, stdout=output, stderr=output, start_new_session=True
+        )
+
+    def is_logging_in(self) -> bool:
+        return self.process.poll() is None and READY not in self._text()
+
+    def send(self, request: str) -> None:
+        assert self.process.stdin is not None
+        with suppress(BrokenPipeError), self.process.stdin as pipe:  # The exit status reports a failure.
+            pipe.write(f"{request}\n".encode())
+
+    def outcome(self) -> Outcome:
+        lines = self._text().replace(READY, "").strip().splitlines() or ["no output"]
+        for at, line in enumerate(lines):
+            if MARK in line and "sys.exit" not in line:  # A traceback can quote the program.
+                return Outcome(" ".join([line.partition(MARK)[2], *lines[at + 1 :]]), True)
+        return Outcome("it closed the connection" if lines[-1].endswith(MARK.strip()) else lines[-1])
+
+    def _text(self) -> str:
+        return os.pread(self._output.fileno(), 1 << 20, 0).decode("utf-8", "replace")
+
+    def close(self) -> None:
+        with closing(self._output), self.process:
+            if self.process.poll() is None:
+                kill_group(self.process.pid)
+
+
 class Proxies:
     """The proxies whose --dir is ``directory``. The host "" is this machine."""
 
     def __init__(self, directory: str, hosts: str) -> None:
         self.directory = directory
         self.hosts = list(dict.fromkeys(hosts.replace(",", " ").split())) or [""]
+        self._waiting: dict[str, list[Relay]] = {}
 
     def name(self, host: str) -> str:
         return f"the proxy on {host}" if host else "the proxy"
@@ -70,6 +109,17 @@ class Proxies:
             for host, each in responses.items()
             if host not in reports
         ]
+
+    def log_in(self, cleanup: ExitStack, is_canceled: Callable[[], bool]) -> None:
+        """Start the relays for one hold and one route, so that the clients do not wait for SSH logins."""
+        for host in self.hosts:
+            self._waiting[host] = [cleanup.enter_context(closing(Relay(host, self.directory))) for _ in range(2)]
+
+        def slow_hosts() -> list[str]:
+            return [host for host, relays in self._waiting.items() if any(map(Relay.is_logging_in, relays))]
+
+        if not poll(lambda: is_canceled() or not slow_hosts(), CHECK_SECONDS, POLL_SECONDS):
+            self._require_success(dict.fromkeys(slow_hosts(), Outcome("the login timed out")))
 
     def hold(self, tickets: Mapping[str, str], seconds: float, is_canceled: Callable[[], bool]) -> None:
         """Hold the clients. A route invalidates the tickets, so a hold that arrives after its undo has no effect."""
@@ -102,37 +152,19 @@ class Proxies:
                 return dict.fromkeys(requests, Outcome(str(error)))
             while running and not must_stop(bool(failures)):
                 time.sleep(POLL_SECONDS)
-                for host, (process, output) in list(running.items()):
+                for host, relay in list(running.items()):
+                    process = relay.process
                     if process.poll() is None and time.monotonic() < deadline:
                         continue
                     del running[host]
                     if process.returncode is None:
                         failures[host] = Outcome(f"timed out after {seconds:.1f} s")
                     elif process.returncode:
-                        failures[host] = _read_outcome(output)
+                        failures[host] = relay.outcome()
         return failures or dict.fromkeys(running, Outcome("the command was interrupted"))
 
-    def _start(self, host: str, request: str, cleanup: ExitStack) -> tuple[subprocess.Popen[bytes], BinaryIO]:
-        arguments = ["-I", "-S", "-c", RELAY, self.directory, request]
-        command = [*SSH, host, shlex.join(["python3", *arguments])] if host else [sys.executable, *arguments]
-        output = cleanup.enter_context(output_file())
-        process = subprocess.Popen(
-            command, stdin=subprocess.DEVNULL, stdout=output, stderr=output, start_new_session=True
-        )
-        cleanup.callback(_end, process)
-        return process, output
-
-
-def _end(process: subprocess.Popen[bytes]) -> None:
-    if process.poll() is None:
-        kill_group(process.pid)
-        process.wait()
-
-
-def _read_outcome(output: BinaryIO) -> Outcome:
-    output.seek(0)
-    lines = output.read().decode("utf-8", "replace").strip().splitlines() or ["no output"]
-    for at, line in enumerate(lines):
-        if MARK in line and "sys.exit" not in line:  # A traceback can quote the program.
-            return Outcome(" ".join([line.partition(MARK)[2], *lines[at + 1 :]]), True)
-    return Outcome("it closed the connection" if lines[-1].endswith(MARK.strip()) else lines[-1])
+    def _start(self, host: str, request: str, cleanup: ExitStack) -> Relay:
+        waiting = (each for each in self._waiting.get(host, ()) if each.process.poll() is None)
+        relay = cleanup.enter_context(closing(next(waiting, None) or Relay(host, self.directory)))
+        relay.send(request)
+        return relay

@@ -117,7 +117,9 @@ class RemainingClients:
         fence = self._options.fence
         warnings = usage.cutover_warnings(fence, auth_enabled=has_auth, forwards=self._forwards, target=target)
         is_reviewed = self._options.holds_clients or (fence == "auth" and self._fenced_ranges == [])
-        return {"warnings": [] if is_reviewed else warnings, "usage": usage.as_dict()}
+        if is_reviewed:
+            warnings = [not_checked(self.name, reason)] if (reason := usage.blind_spot(self.name)) else []
+        return {"warnings": warnings, "usage": usage.as_dict()}
 
     def shortest_renewed_ttl(self) -> int:
         with suppress(*EXPECTED_ERRORS):

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Sequence
+from contextlib import ExitStack
 from dataclasses import replace
 from threading import RLock
 from typing import Any
@@ -28,6 +29,7 @@ from .route_checks import RoutePlan, check_current_route, missing_programs
 ROUTE_SECONDS = 30.0
 GRACE_SECONDS = 3.0  # How long a command may continue after an interrupt.
 RETRY_SECONDS = 1.0
+LONG_CALLS = ". A proxy also waits for long calls, such as a snapshot download, so repeat the command after they end"
 
 
 def proxy_problem(state_file: StateFile) -> str:
@@ -67,6 +69,7 @@ class Router:
         self.errors = errors
         self.mutex = RLock()
         self._routed: Routing | None = None  # A finished route whose entry could not be deleted yet.
+        self._logged_in: Proxies | None = None  # The proxies of the running switch.
 
     @property
     def is_pending(self) -> bool:
@@ -92,6 +95,16 @@ class Router:
             proxy_hosts=saved.get("proxy_hosts", ""),
         )
 
+    def log_in(self, options: CutoverOptions, pause: Pause, cleanup: ExitStack) -> None:
+        if options.proxy:
+            self._logged_in = Proxies(options.proxy, options.proxy_hosts)
+            cleanup.callback(setattr, self, "_logged_in", None)
+            self._logged_in.log_in(cleanup, pause.is_canceled)
+
+    def _proxies(self, routing: Routing) -> Proxies:
+        wanted, ready = _proxies(routing), self._logged_in
+        return ready if ready and (ready.directory, ready.hosts) == (wanted.directory, wanted.hosts) else wanted
+
     def hold(self, options: CutoverOptions, plan: RoutePlan, pause: Pause) -> None:
         if not options.routes_clients:
             return
@@ -99,12 +112,13 @@ class Router:
         self.state_file.save(pending_route=routing)
         try:
             if options.proxy:
-                _proxies(routing).hold(plan.tickets, pause.remaining, pause.is_canceled)
+                self._proxies(routing).hold(plan.tickets, pause.remaining, pause.is_canceled)
             elif options.hold_command:
                 self._run(routing, options.hold_command, pause.remaining, pause.is_canceled)
         except MigrateError as error:
             limit = " to finish within --max-pause" if pause.remaining < 0 else ""
-            raise MigrateError(f"{'the hold' if options.proxy else '--hold-command'} failed{limit}: {error}") from None
+            name, advice = ("the hold", LONG_CALLS * bool(limit)) if options.proxy else ("--hold-command", "")
+            raise MigrateError(f"{name} failed{limit}: {error}{advice}") from None
 
     def commit_record(self) -> dict[str, Any]:
         return {"routing": self.state_file.get("pending_route")}
@@ -175,7 +189,7 @@ class Router:
 
     def _send_route(self, routing: Routing) -> None:
         if "proxy" in routing:
-            _proxies(routing).route(self._primary(routing), ROUTE_SECONDS)
+            self._proxies(routing).route(self._primary(routing), ROUTE_SECONDS)
         else:
             self._run(routing, routing["route_command"], ROUTE_SECONDS)
 

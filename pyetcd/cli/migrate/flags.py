@@ -451,7 +451,7 @@ def _routing_flags(parser: argparse.ArgumentParser) -> None:
         "--proxy",
         metavar="DIR",
         help="Hold and route the clients with the etcd_proxy.py whose --dir is DIR. The command first checks that the "
-        "proxy can use both clusters, and is undone if other clients remain (default: as in the previous switch).",
+        "proxy can use both clusters, and is undone if other clients remain (default: as in the last finished switch).",
     )
     parser.add_argument(
         "--proxy-hosts",

@@ -47,7 +47,7 @@ def measure(folder, leases, ttl):
             with ExitStack() as running:
                 writers = [running.enter_context(Requests(lambda: client.put("/key", "1"))) for _ in range(WRITERS)]
                 time.sleep(SETTLE_SECONDS)
-                report = move.send(name, *proxy.cutover_flags())
+                report = move.send(name, proxy.cutover_flag)
                 time.sleep(SETTLE_SECONDS)
             seconds = [each for writer in writers for each in writer.seconds]
             print(

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import shlex
 import shutil
 import subprocess
 import sys
@@ -71,8 +70,9 @@ class HoldingProxy(Program):
     def check(self, *urls):
         return json.loads(self.ask(f"check {','.join(urls)}"))
 
-    def cutover_flags(self):
-        return [f"--{verb}-command={shlex.join([*self.command, verb, self.dir_flag])}" for verb in ("hold", "route")]
+    @property
+    def cutover_flag(self):
+        return self.dir_flag.replace("--dir", "--proxy", 1)
 
 
 class Requests(threading.Thread):

@@ -71,14 +71,14 @@ def test_status_fails_while_a_proxy_is_stopped_held_or_routed_elsewhere(tmp_path
 
 def test_hold_that_hangs_on_one_host_is_undone_and_has_no_effect_when_it_arrives_later(tmp_path, monkeypatch):
     ssh = install_fake_ssh(tmp_path) / "ssh"
-    stall = f'case "$2 $3" in two*"held "*) echo "$3" >{tmp_path}/late; exec sleep 300;; esac\ncd '
-    ssh.write_text(ssh.read_text().replace("cd ", stall))
+    stall = f'read line; case "$2 $line" in "two held"*) echo $line >{tmp_path}/late; sleep 300;; esac; echo $line'
+    ssh.write_text(ssh.read_text().replace("exec sh", f"({stall}) | sh"))
     monkeypatch.setenv("PATH", f"{ssh.parent}:{os.environ['PATH']}")
     with Scene(tmp_path, "move") as scene:
         proxies = start_proxy(scene.start(), "one"), start_proxy(scene, "two")
         with pytest.raises(MigrateError, match=r"undone .* within --max-pause: .*on two did not respond"):
             scene.switch("cutover", proxy="etcd-proxy", proxy_hosts="one, two", max_pause=3)
-        assert subprocess.run(["sh", tmp_path / "late"], cwd=tmp_path / "two", capture_output=True).returncode == 1
+        assert "ticket" in proxies[1].ask((tmp_path / "late").read_text().strip())
         for proxy in proxies:
             assert_routed(scene, proxy, scene.source)
 

@@ -44,16 +44,15 @@ class HeldMove:
             for side in ("", "to-"):
                 flags += [f"--{side}user=root", f"--{side}password-file={folder / 'password'}"]
         self.proxy = stack.enter_context(HoldingProxy(source.endpoint, folder / "proxy", *PATIENT))
-        self.proxy_flag = f"--proxy={self.proxy.folder / 'etcd-proxy'}"
         self._move = stack.enter_context(Move(source, target, folder / "move", *flags))
         self._move.restore_target()
 
     def refusal(self):
-        return self._move.refusal("cutover", self.proxy_flag, "--max-pause=15")
+        return self._move.refusal("cutover", self.proxy.cutover_flag, "--max-pause=15")
 
     def switches(self):
         """Yield after each switch, and after the completion."""
-        for name, flags in (("cutover", [self.proxy_flag]), ("rollback", ()), ("cutover", ())):
+        for name, flags in (("cutover", [self.proxy.cutover_flag]), ("rollback", ()), ("cutover", ())):
             assert self._move.send(name, *flags)["lockstep"]
             yield
         self._move.send("stop", "--complete")

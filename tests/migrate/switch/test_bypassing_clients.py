@@ -34,7 +34,8 @@ CLIENTS = {  # the outcomes with --proxy and with custom commands
     "single renewals": (calls("Lease/LeaseKeepAlive", 0.2, is_stream=True), "undoes", "undoes"),
     "busy writer": (calls("KV/Put", 0.001), "undoes", "undoes"),
     "slow writer": (calls("KV/Txn", 1, start=0.99), "undoes", "undoes"),
-    "client that is being stopped": (calls("Lease/LeaseRevoke", 0.01, end=0.015), "passes", "passes"),
+    "client that is being stopped": (calls("Lease/LeaseRevoke", 0.01, end=0.015), "undoes", "warns"),
+    "burst that ends": (calls("KV/Put", 0.01, end=0.5), "undoes", "undoes"),
     "health probe": (calls("KV/Range", 0.001), "warns", "warns"),
     "health stream": (stream("grpc.health.v1.Health/Watch"), "passes", "passes"),
 }
