@@ -3,6 +3,9 @@
 from unittest.mock import Mock
 
 from pyetcd.migrate.engine.foreign_key_log import ForeignKeyLog
+from pyetcd.migrate.state.state_file import StateFile
+from pyetcd.migrate.switch.options import CutoverOptions
+from pyetcd.migrate.switch.routing import Router
 
 from pyetcd.server.datadir.membership_repair import lost_voters, read_proven_members
 from pyetcd.server.datadir.origin import UNCONFIRMED, DirectoryOrigin, import_status, read_origin
@@ -26,3 +29,8 @@ def test_recorded_directories_keep_their_origin_and_their_repair():
     assert read_origin(str(SAMPLE)) is DirectoryOrigin.OLD_IMPORT
     assert read_origin(repaired) is read_origin(created) is DirectoryOrigin.VERIFIED
     assert read_proven_members(repaired) == ({0x1A, 0x2B}, {0x3C})
+
+
+def test_recorded_switch_with_a_proxy_is_reused_by_the_next_switch():
+    options = Router(StateFile(SAMPLE.with_name("proxy")), Mock()).with_saved_commands(CutoverOptions())
+    assert (options.proxy, options.proxy_hosts, options.route_command) == ("/var/lib/etcd-proxy", "node1,node2", "")
