@@ -2,12 +2,14 @@
 
 import shutil
 import subprocess
+from functools import partial
 
 import pytest
 
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.clusters.cluster import eventually
-from tests.histories.cluster import AgedCluster
+from tests.clusters.raw_requests import KeyValueClient
+from tests.histories.cluster import AgedCluster, patiently
 from tests.histories.methods import check_members
 from tests.servers import command_under_test
 from tests.upgrades.versions import installed
@@ -121,3 +123,26 @@ def test_snapshot_from_an_unrepaired_leader_keeps_the_repair_so_that_the_leader_
         member.stop()
     start(cluster, cluster.members, "pyetcd")
     check_members(cluster, cluster.pids(), contents)
+
+
+@pytest.mark.parametrize("importer", ["earlier", "pyetcd"])
+def test_correct_import_does_not_start_after_the_earlier_version_has_lost_its_voters_in_a_snapshot(tmp_path, importer):
+    with AgedCluster("3.5.16", tmp_path) as cluster:
+        cluster.start()
+        lone = cluster.members["m0"]
+        lone.stop()
+        start(cluster, ["m0"], earlier() if importer == "earlier" else importer, "--compat-release=3.5")
+        for _ in range(2):
+            cluster.promote(cluster.add_learner())
+        cluster.elect(cluster.endpoints[1])
+        lone.stop()
+        with KeyValueClient(cluster.endpoints[1]) as client:  # This release always keeps 5,000 log entries.
+            for _ in range(52):
+                put = partial(client.start, "KV/Put", rpc.PutRequest(key=b"filler"), None)
+                patiently(lambda put=put: [call.result() for call in [put() for _ in range(100)]])
+        cluster.launch("m0", "--compat-release=3.5", release=earlier())
+        wait_for_line(lone, "applied snapshot")
+        cluster.kill()
+        cluster.launch("m0", release="pyetcd")
+        assert not cluster.serves("m0")
+        wait_for_line(lone, "the members disagree about the voters")

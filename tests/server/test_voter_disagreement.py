@@ -28,7 +28,7 @@ def test_repaired_member_corrects_demoted_voters_in_a_snapshot_and_rejects_forme
         return raft_pb2.Message(snapshot={"metadata": metadata}).SerializeToString()
 
     directory = str(RECORDED / "side-files" / "repaired")
-    assert with_repaired_voters(snapshot([0x1A], [5, 0x2B]), directory) == snapshot([0x1A, 0x2B], [5])
-    assert with_repaired_voters(snapshot([5, 0x1A], []), directory) == snapshot([5, 0x1A], [])
+    assert with_repaired_voters(snapshot([0x1A], [5, 0x2B]), {0x1A, 0x2B}, directory) == snapshot([0x1A, 0x2B], [5])
+    assert with_repaired_voters(snapshot([5, 0x1A], []), {0x1A, 0x2B}, directory) == snapshot([5, 0x1A], [])
     with pytest.raises(ConfigError, match="former members 3c"):
-        with_repaired_voters(snapshot([0x3C], []), directory)
+        with_repaired_voters(snapshot([0x3C], []), {0x1A, 0x2B}, directory)

@@ -7,7 +7,7 @@ from pyetcd.migrate.state.state_file import StateFile
 from pyetcd.migrate.switch.options import CutoverOptions
 from pyetcd.migrate.switch.routing import Router
 
-from pyetcd.server.datadir.membership_repair import lost_voters, read_proven_members
+from pyetcd.server.datadir.membership_repair import lost_voters, read_former_members
 from pyetcd.server.datadir.origin import UNCONFIRMED, DirectoryOrigin, import_status, read_origin
 from tests.upgrades.record import RECORDED
 
@@ -17,7 +17,7 @@ SAMPLE = RECORDED / "side-files" / "86cb6b6"
 def test_recorded_import_stays_unconfirmed_and_keeps_its_disputed_voters():
     membership = Mock(**{"conf_state.return_value.learners": (0x1A, 0x2B, 0x3C)})
     assert import_status(str(SAMPLE)) == UNCONFIRMED
-    assert lost_voters(str(SAMPLE), Mock(), membership) == {0x1A, 0x2B}
+    assert lost_voters(str(SAMPLE), Mock(get=lambda *_: None), membership) == {0x1A, 0x2B}
 
 
 def test_recorded_log_of_foreign_keys_returns_the_keys_of_each_revision():
@@ -28,7 +28,7 @@ def test_recorded_directories_keep_their_origin_and_their_repair():
     repaired, created = (str(SAMPLE.with_name(name)) for name in ("repaired", "created"))
     assert read_origin(str(SAMPLE)) is DirectoryOrigin.OLD_IMPORT
     assert read_origin(repaired) is read_origin(created) is DirectoryOrigin.VERIFIED
-    assert read_proven_members(repaired) == ({0x1A, 0x2B}, {0x3C})
+    assert read_former_members(repaired) == {0x3C}
 
 
 def test_recorded_switch_with_a_proxy_is_reused_by_the_next_switch():

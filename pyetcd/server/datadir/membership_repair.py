@@ -51,7 +51,7 @@ from pyetcd.storage.wal_reader import CorruptWal, SnapshotRecord
 
 DISPUTED = "disputed-voters"
 """A file with the IDs of the learners that a peer has listed as voters."""
-PROVEN_VOTERS, FORMER_MEMBERS = "proven-voters", "former-members"
+FORMER_MEMBERS = "former-members"
 
 
 class NotChecked(Exception):
@@ -63,12 +63,14 @@ class Repair(NamedTuple):
 
     ``may_have_diverged`` is true if the member may have committed entries without a true quorum.
     ``former`` has the IDs that etcd's database listed, but that are no members.
+    ``is_proven`` is false if a snapshot from etcd may have demoted voters since the import.
     """
 
     membership: Membership
     is_needed: bool
     may_have_diverged: bool
     former: frozenset[int] = frozenset()
+    is_proven: bool = True
 
 
 def set_import_status(member: str, status: str) -> None:
@@ -79,11 +81,8 @@ def _update_record(member: str, fields: dict[str, Any]) -> None:
     write_atomically(Path(member, RECORD), json.dumps(read_import_record(member) | fields, indent=1))
 
 
-def read_proven_members(member: str) -> tuple[set[int], set[int]]:
-    """Return the voters and the former members that a repair has found. Other directories have neither."""
-    record = read_import_record(member)
-    voters, former = ({int(id, 16) for id in record.get(name, ())} for name in (PROVEN_VOTERS, FORMER_MEMBERS))
-    return voters, former
+def read_former_members(member: str) -> set[int]:
+    return {int(id, 16) for id in read_import_record(member).get(FORMER_MEMBERS, ())}
 
 
 def find_repair(data_dir: str, wal_dir: str, member: str, wal: str, backend: Backend) -> Repair:
@@ -93,17 +92,22 @@ def find_repair(data_dir: str, wal_dir: str, member: str, wal: str, backend: Bac
     """
     original = _read_original(data_dir, wal_dir, read_import_record(member).get("consistent-index"))
     stored, imported = stored_membership(backend), original.membership
-    if is_same_membership(original.stored, imported):
+    was_correct = is_same_membership(original.stored, imported)
+    if was_correct and not stored.conf_state().learners:
         return Repair(stored, False, False)
     applied = int.from_bytes(backend.get(Bucket.META, CONSISTENT_INDEX) or b"")
     replayed = _replay_since_import(original, stored, wal, applied)
+    if was_correct:
+        return Repair(stored, False, False, is_proven=bool(replayed and replayed.conf_state() == stored.conf_state()))
     true = replayed or _correct_records(original, stored)
     true.removed -= true.members.keys()
     voters, believed = true.conf_state().voters, stored.conf_state().voters
     is_unsafe = has_smaller_quorum(believed, voters) if replayed else not set(voters) <= set(believed)
     added = membership_after(imported.members, imported.removed, original.contents.entries).members
     former = frozenset(original.stored.members).difference(imported.members, added, true.members)
-    return Repair(true, not is_same_membership(true, stored), is_unsafe, former)
+    return Repair(
+        true, not is_same_membership(true, stored), is_unsafe, former, bool(replayed) or not true.conf_state().learners
+    )
 
 
 def has_smaller_quorum(believed: Iterable[int], voters: Iterable[int]) -> bool:
@@ -178,17 +182,18 @@ def _correct_records(original: ImportedMemberInfo, stored: Membership) -> Member
 
 def apply_repair(repair: Repair, member: str, backend: RocksBackend, files: FileOps) -> None:
     """Store the true membership. After a crash at any point, the next startup repeats the repair."""
-    proven = {PROVEN_VOTERS: repair.membership.conf_state().voters, FORMER_MEMBERS: repair.former}
-    _update_record(member, {name: [f"{id:x}" for id in sorted(ids)] for name, ids in proven.items()})
+    if repair.former:
+        _update_record(member, {FORMER_MEMBERS: [f"{id:x}" for id in sorted(repair.former)]})
     if repair.may_have_diverged:
         set_import_status(member, UNCONFIRMED)
     applied, term = (int.from_bytes(backend.get(Bucket.META, key) or b"") for key in (CONSISTENT_INDEX, TERM))
     if repair.is_needed and applied:
         write_snap(os.path.join(member, "snap"), SnapshotRecord(applied, term, repair.membership.conf_state()), files)
-    store_membership(backend, repair.membership)
-    backend.commit()
-    backend.flush()
-    if import_status(member) != UNCONFIRMED:
+    if repair.is_needed or repair.is_proven:  # Otherwise, the stored Raft configuration is evidence to keep.
+        store_membership(backend, repair.membership)
+        backend.commit()
+        backend.flush()
+    if repair.is_proven and import_status(member) != UNCONFIRMED:
         set_import_status(member, VERIFIED)
 
 
@@ -197,13 +202,12 @@ def lost_voters(member: str, backend: Backend, membership: Membership) -> set[in
 
     These records show that the membership is wrong, but they are too incomplete for a repair.
     """
-    voters: set[int] = set()
+    voters = set(json.loads(backend.get(Bucket.META, CONF_STATE) or b"{}").get("voters") or ())
     if (origin := read_origin(member)) is DirectoryOrigin.OLD_IMPORT:
         with suppress(FileNotFoundError):
             voters.update(int(id, 16) for id in Path(member, DISPUTED).read_text().split())
     if origin is not DirectoryOrigin.VERIFIED and import_status(member) != UNCONFIRMED:
         applied = int.from_bytes(backend.get(Bucket.META, CONSISTENT_INDEX) or b"")
-        voters.update(json.loads(backend.get(Bucket.META, CONF_STATE) or b"{}").get("voters") or ())
         for record, _ in saved_snapshots(os.path.join(member, "snap")):
             if record.conf_state and record.index <= applied:
                 voters.update(record.conf_state.voters)
