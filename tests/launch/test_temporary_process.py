@@ -29,6 +29,7 @@ sys.stdin.read()
 """
 MEMBER_SETTINGS = "WAL_DIR DATA_DIR CONFIG_FILE NAME LOG_OUTPUTS LISTEN_METRICS_URLS DISCOVERY_SRV FUTURE_SETTING"
 DIRECT_POPEN = {
+    "migrate/switch/proxy_control.py": "A relay ends after one request, or when its standard input closes.",
     "migrate/methods/replace/identify_program.py": "It waits for --version, which runs in the environment of a member.",
     "pyetcd/launch/temporary_process.py": "is the launcher",
     "migrate/methods/replace/launch.py": "starts members that must keep running",
