@@ -8,7 +8,7 @@ from functools import partial
 
 from pyetcd.emulated_versions import CURRENT
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.remote_cluster.versions import Feature, crossed_changes, describe_upgrade
+from pyetcd.remote_cluster.versions import Feature, PyetcdSides, crossed_changes, describe_upgrade
 
 from .context import Context
 from .facts import ClusterFacts
@@ -26,15 +26,17 @@ def may_use(cluster: ClusterFacts, feature: Feature) -> bool:
     return feature != "gateway" or not any(map(_NO_GATEWAY.fullmatch, cluster.argv))
 
 
-def compare_versions(source: ClusterFacts, old: Collection[str], new: str, level: str = WARNING) -> Iterator[Finding]:
+def compare_versions(
+    source: ClusterFacts, old: Collection[str], new: str, level: str = WARNING, pyetcd: PyetcdSides = ""
+) -> Iterator[Finding]:
     """Report the changes between the versions ``old`` and ``new``. ``new`` is "" if it is not known yet."""
-    if changes := crossed_changes(old, new or CURRENT.version, partial(may_use, source)):
+    if changes := crossed_changes(old, new or CURRENT.version, partial(may_use, source), pyetcd):
         condition = "" if new else "the new members' version is not known yet. Depending on that version, "
         yield Finding(SUBJECT, level, condition + describe_upgrade(old, new or "a later release", changes))
 
 
 def check_mirror(context: Context) -> Iterator[Finding]:
-    return compare_versions(context.source, _versions(context.source), context.new_version)
+    return compare_versions(context.source, _versions(context.source), context.new_version, pyetcd="new")
 
 
 def check_move(context: MoveContext) -> Iterator[Finding]:

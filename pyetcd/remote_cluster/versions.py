@@ -5,11 +5,12 @@ The version limits come from etcd's changelogs and release tags.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection
 from typing import Literal, NamedTuple
 
 Version = tuple[int, int, int]
 Feature = Literal["auth", "gateway", "keys_only", "peer_urls"]
+PyetcdSides = Literal["", "new", "both"]
 
 
 def parse_version(text: str) -> tuple[int, int, int] | None:
@@ -62,6 +63,7 @@ class ClientChange(NamedTuple):
         effect: A sentence with the affected requests and their new behavior.
         releases: The first release of each minor version with the change, as for ``Fix``.
         reverted: The first release of each minor version that no longer has the change.
+        is_emulated: False if pyetcd has the change even while it emulates an earlier version.
     """
 
     name: str
@@ -69,8 +71,11 @@ class ClientChange(NamedTuple):
     effect: str
     releases: tuple[Version, ...]
     reverted: tuple[Version, ...] = ()
+    is_emulated: bool = True
 
-    def is_in(self, version: Version) -> bool:
+    def is_in(self, version: Version, is_pyetcd: bool = False) -> bool:
+        if is_pyetcd and not self.is_emulated:
+            return True
         is_reverted = self.reverted and version >= _first_for(self.reverted, version)
         return version >= _first_for(self.releases, version) and not is_reverted
 
@@ -184,7 +189,16 @@ CLIENT_CHANGES = (
         "Errors of the JSON gateway have no 'error' text, and stream errors have 'code' instead of 'grpc_code'",
         ((3, 6, 0),),
     ),
-    ClientChange("clients on peer URLs", "peer_urls", "Peer URLs do not serve gRPC clients", ((3, 6, 0),)),
+    ClientChange(
+        "JSON gateway requests",
+        "gateway",
+        "The JSON gateway rejects a null body, a field that appears twice, and bytes as an array of numbers",
+        ((3, 6, 0),),
+        is_emulated=False,
+    ),
+    ClientChange(
+        "clients on peer URLs", "peer_urls", "Peer URLs do not serve gRPC clients", ((3, 6, 0),), is_emulated=False
+    ),
     ClientChange("keys_only leases", "keys_only", "A Range with keys_only omits the keys' lease IDs", ((3, 7, 0),)),
 )
 CHECK_ADVICE = (
@@ -193,18 +207,23 @@ CHECK_ADVICE = (
 )
 
 
-def crossed_changes(old: Collection[str], new: str, may_use: Callable[[Feature], bool]) -> list[ClientChange]:
+def crossed_changes(
+    old: Collection[str], new: str, may_use: Callable[[Feature], bool], pyetcd: PyetcdSides = ""
+) -> list[ClientChange]:
     """Return the changes that the version ``new`` has and that one of the versions ``old`` lacks.
 
     An unknown version crosses nothing. ``may_use`` says whether clients can be using a feature. It is called only for
-    crossed changes, so it may send requests.
+    crossed changes, so it may send requests. ``pyetcd`` says which of the versions pyetcd emulates.
     """
     before, after = list(filter(None, map(parse_version, old))), parse_version(new)
-    crossed = (each for each in CLIENT_CHANGES if after and each.is_in(after) and not all(map(each.is_in, before)))
+    present = (each for each in CLIENT_CHANGES if after and each.is_in(after, bool(pyetcd)))
+    crossed = (each for each in present if not all(each.is_in(version, pyetcd == "both") for version in before))
     return [each for each in crossed if may_use(each.feature)]
 
 
-def describe_upgrade(old: Collection[str], new: str, changes: Iterable[ClientChange]) -> str:
+def describe_upgrade(old: Collection[str], new: str, changes: Collection[ClientChange]) -> str:
     """Return a warning with the affected requests and the way to check an application."""
+    if (version := parse_version(new)) and not all(each.is_in(version) for each in changes):
+        new = f"pyetcd's emulation of {new}"
     summary = f"moving from etcd {' and '.join(sorted(old))} to {new} can break clients"
     return ". ".join([summary, *(each.describe() for each in changes), CHECK_ADVICE])

@@ -27,7 +27,7 @@ from tests.upstream_tools import ROOT
         ("3.5.29", "3.5.30", ["Txn put permissions"]),
         ("3.5.33 3.5.32", "3.5.33", ["Watch permissions"]),
         ("3.6.14", "3.6.9", ["root for Status", "root for discovery"]),
-        ("3.5.33", "3.6.14", ["JSON gateway errors", "clients on peer URLs"]),
+        ("3.5.33", "3.6.14", ["JSON gateway errors", "JSON gateway requests", "clients on peer URLs"]),
     ],
 )
 def test_change_is_selected_only_if_the_new_version_has_it_and_an_old_one_lacks_it(old, new, expected):
@@ -60,9 +60,9 @@ def is_denied(client, method, /, **fields):
     return error_of(client, method, **fields).endswith(("permission denied", "user name is empty"))
 
 
-def gateway_error(server, path):
+def gateway_error(server, path, body="{}"):
     with closing(HTTPConnection(server.endpoint, timeout=60)) as connection:
-        connection.request("POST", path, "{}")
+        connection.request("POST", path, body)
         return json.load(connection.getresponse())
 
 
@@ -79,6 +79,8 @@ def observe(server):
     for key, access in ((b"r", "READ"), (b"w", "WRITE")):
         anonymous("Auth.RoleGrantPermission", name="app", perm={"key": key, "permType": access})
     peer_error = error_of(connect(f"127.0.0.1:{server.peer_port}"), "KV.Range", key=b"r")
+    bodies = {"maintenance/status": "null", "kv/range": '{"key":[97]}', "kv/put": '{"key":"YQ==","key":"YQ=="}'}
+    rejected = ["code" in gateway_error(server, f"/v3/{path}", body) for path, body in bodies.items()]
     anonymous("Auth.AuthEnable")
     app, root = connect(server.endpoint, "app"), connect(server.endpoint, "root")
     lists = "Cluster.MemberList", "Maintenance.Alarm"
@@ -119,6 +121,7 @@ def observe(server):
             "error" not in gateway_error(server, "/v3/kv/put"),
             "grpc_code" not in gateway_error(server, "/v3/maintenance/snapshot")["error"],
         ],
+        "JSON gateway requests": rejected,
         "clients on peer URLs": [bool(peer_error)],
         "keys_only leases": [not root("KV.Range", key=b"secret", keys_only=True).kvs[0].lease],
     }

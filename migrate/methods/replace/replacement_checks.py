@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from pyetcd.emulated_versions import CURRENT, RELEASES
-from pyetcd.remote_cluster.versions import OLDEST_PEER, STALE_MEMBERS, crossed_changes, parse_version
+from pyetcd.remote_cluster.versions import OLDEST_PEER, STALE_MEMBERS, PyetcdSides, crossed_changes, parse_version
 
 from ...errors import MigrateError
 from ...formatting import format_size
@@ -151,9 +151,10 @@ def check_client_changes(context: ReplacementContext) -> Iterator[Finding]:
     if context.is_rollback:
         return
     old, new = {each.version for each in context.view.members if each.is_healthy}, context.member_version
-    yield from compare_versions(context.source, old, new)
+    sides: PyetcdSides = "" if not context.runs_pyetcd else "both" if context.step == "complete" else "new"
+    yield from compare_versions(context.source, old, new, pyetcd=sides)
     final = context.emulated_version() if context.runs_pyetcd else new
-    if later := crossed_changes([new], final, partial(may_use, context.source)):
+    if later := crossed_changes([new], final, partial(may_use, context.source), "both"):
         text = f"'pyetcd migrate replace complete' later upgrades the members to etcd {final}, which can break clients"
         yield Finding(COMPLETION, OK, ". ".join([text, *(each.effect for each in later)]))
 

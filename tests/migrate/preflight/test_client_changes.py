@@ -22,7 +22,7 @@ from tests.logs import wait_for_log
 from tests.migrate.migration_process import run_subcommand, upstream_server
 from tests.servers import Server, command_under_test
 
-AUTH, GATEWAY, KEYS_ONLY = TOPICS = "MemberList", "JSON gateway", "keys_only"
+AUTH, GATEWAY, KEYS_ONLY = TOPICS = "MemberList", "Errors of the JSON gateway", "keys_only"
 METHODS = "mirror", "move", "replace", "export"
 CHECKS = [each for each in table.CHECKS + check_table.CHECKS if each.subject == SUBJECT]
 
@@ -79,8 +79,8 @@ def test_crossed_changes_cause_one_warning_with_the_requests_and_advice(method, 
 @pytest.mark.parametrize(
     ("source", "new"),
     [
-        (cluster("3.5.16"), "3.5.33"),
-        (cluster("3.5.33", auth=True), "3.5.33"),
+        (cluster("3.6.0"), "3.6.14"),
+        (cluster("3.6.14", auth=True), "3.6.14"),
         (cluster("3.7.1", auth=MigrateError("this fact must not be read")), "3.7.5"),
         (cluster("3.5.13", is_kine=True), "3.7.1"),
     ],
@@ -101,6 +101,13 @@ def test_seeded_move_lists_the_possible_changes_without_a_warning_until_the_targ
     assert findings("move", "plan", cluster("3.7.1", auth=True), "") == []
 
 
+def test_change_that_pyetcd_does_not_emulate_is_named_when_pyetcd_takes_over():
+    source = cluster("3.5.33")
+    (start, later), (complete,) = replacement(source, "start"), replacement(source, "complete")
+    assert ["Peer URLs" in each.text for each in (start, later, complete)] == [True, False, False]
+    assert "pyetcd's emulation of 3.5.33" in start.text and replacement(source, "start", "3.5.33") == []
+
+
 def test_export_to_a_target_without_authentication_reports_no_permission_changes():
     assert list(check_export(cluster("3.5.16", auth=True), cluster("3.5.33"))) == []
 
@@ -109,7 +116,7 @@ def test_export_to_a_target_without_authentication_reports_no_permission_changes
     ("version", "step", "options", "expected"),
     [
         ("3.5.16", "plan", {}, [("warning", [AUTH]), ("ok", [GATEWAY, KEYS_ONLY])]),
-        ("3.5.33", "start", {}, [("ok", [GATEWAY, KEYS_ONLY])]),
+        ("3.5.33", "start", {}, [("warning", []), ("ok", [GATEWAY, KEYS_ONLY])]),
         ("3.5.33", "complete", {}, [("warning", [GATEWAY, KEYS_ONLY])]),
         ("3.5.33", "start", {"flags": ["--compat-release", "3.6"]}, [("warning", [GATEWAY])]),
         ("3.5.33", "resume", {"etcd": "", "is_rollback": True}, []),
@@ -153,7 +160,7 @@ def test_mirror_and_export_commands_warn_for_the_version_of_their_target(tmp_pat
     ("release", "auth", "expected"),
     [
         ("3.5.16", True, {"--compat-release=3.5": [[AUTH]], "--compat-release=3.6": [[AUTH, GATEWAY]]}),
-        ("3.5.16", False, {"--compat-release=3.5": [], "--enable-grpc-gateway=false": [[KEYS_ONLY]]}),
+        ("3.5.16", False, {"--compat-release=3.5": [[]], "--enable-grpc-gateway=false": [[KEYS_ONLY]]}),
         ("3.7", False, {"--compat-release=3.7": []}),
     ],
 )

@@ -145,7 +145,7 @@ def test_quota_of_etcd_3_5_and_saved_flags_survive_a_completion_with_another_fla
     flag = f"--quota-backend-bytes={quota}"
     with Cluster("5", tmp_path, [flag]) as cluster, ReplaceCommand(cluster, tmp_path) as replacing:
         output = replacing.run("start", *replacing.flags, "--max-txn-ops=500")
-        assert "later upgrades the members" in output and "client changes" not in output
+        assert "later upgrades the members" in output and "emulation of 3.5.33" in output
         assert "p0 cannot start" in replacing.run("complete", "--mistyped", status=1)
         assert "already has a WAL" in replacing.run("complete", f"--wal-dir={tmp_path}/wal", status=1)
         assert replacing.status()["state"] == "over"
