@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import signal
 import socket
+import ssl
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
+from contextlib import closing, suppress
 from itertools import product
 from pathlib import Path
 
@@ -103,9 +104,23 @@ def test_check_of_a_tls_member_agrees_with_a_request_through_the_proxy(tmp_path,
             assert "server.pem" in problem(proxy, url)
         elif mistake == "outdated ca":
             Path(other.file).write_text(Path(ours.file).read_text())
-            assert "restart the proxy" in problem(proxy, url)
+            eventually(lambda: "restart the proxy" in problem(proxy, url))
         else:
             assert "--cert" in problem(proxy, url)
+
+
+def test_member_stays_in_use_if_its_first_handshake_after_a_route_is_slow(tmp_path):
+    authority = Authority(tmp_path / "pki")
+    pair, context = authority.server(), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(pair.cert, pair.key)
+    with socket.create_server(("127.0.0.1", 0)) as member:
+        member.settimeout(120)
+        url = f"https://127.0.0.1:{member.getsockname()[1]}"
+        with HoldingProxy(url, tmp_path, f"--cacert={authority.file}") as proxy:
+            # The second health check begins only after the first has timed out.
+            with member.accept()[0], member.accept()[0] as second, suppress(OSError):
+                context.wrap_socket(second, server_side=True).close()
+            assert "is DOWN" not in proxy.log_text(proxy.log_start)
 
 
 def test_ticket_holds_only_until_the_next_route_or_restart(server, tmp_path):
