@@ -58,9 +58,9 @@ class MemoryState(MemoryBackend):
         if bucket in COUNTED_BUCKETS:
             self._account.bytes += leaf_bytes(len(key) + len(value))
 
-    def delete(self, bucket: Bucket, key: bytes, value: bytes | None = None) -> None:
+    def delete(self, bucket: Bucket, key: bytes) -> None:
         self._discount(bucket, key)
-        super().delete(bucket, key, value)
+        super().delete(bucket, key)
 
     def commit(self) -> None:
         super().commit()

@@ -330,8 +330,11 @@ def test_benchmark_deleting_2000_rows_when_the_old_values_are_known_or_unknown(
     benchmark.group = "delete_2000_rows_with_known_values"
 
     def delete() -> None:
-        for key in KEYS:
-            rocks.delete(Bucket.KEY, key, held)
+        if held is None:
+            for key in KEYS:
+                rocks.delete(Bucket.KEY, key)
+        else:
+            rocks.delete_revisions(dict.fromkeys(KEYS, len(held)))
         rocks._pending.clear()
 
     benchmark(delete)

@@ -257,8 +257,7 @@ def test_deleting_rows_reduces_the_reported_database_size_in_use(tmp_path: Path)
     for n in range(1000):
         backend.put(Bucket.KEY, n.to_bytes(17, "big"), b"x" * n)
     assert backend.size_in_use() > empty
-    for key, value in backend.scan(Bucket.KEY, b"", None):
-        backend.delete(Bucket.KEY, key, value)
+    backend.delete_revisions({key: len(value) for key, value in backend.scan(Bucket.KEY, b"", None)})
     assert backend.size_in_use() == empty and backend.scan(Bucket.KEY, b"", None) == []
     backend.close()
 
