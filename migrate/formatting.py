@@ -37,6 +37,11 @@ def format_past(moment: float) -> str:
     return f"{format_time(moment)} ({format_duration(max(time.time() - moment, 0.0))} ago)"
 
 
+def capitalize_first(text: str) -> str:
+    """Unlike ``str.capitalize``, keep the case of the other letters."""
+    return text[:1].upper() + text[1:]
+
+
 def format_count(number: int, noun: str) -> str:
     """Format a number with a noun that has a regular plural."""
     return f"{number:,} {noun}{'' if number == 1 else 's'}"

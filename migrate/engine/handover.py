@@ -11,6 +11,7 @@ from pyetcd.remote_cluster.compaction import is_revision_compacted
 
 from ..compare.diff import format_key
 from ..errors import MigrateError
+from ..formatting import capitalize_first
 from .destination import FOREIGN_CHANGE, Destination
 from .engine import Checkpoint, Engine
 from .leases import renew_leases
@@ -34,7 +35,7 @@ class Review(NamedTuple):
         return [] if is_accepted else [f"{risk}. {ACCEPT}" for risk in self.risks]
 
     def notices(self, is_accepted: bool) -> list[str]:
-        return [text[0].upper() + text[1:] for text in self.risks * is_accepted + self.warnings]
+        return [capitalize_first(text) for text in self.risks * is_accepted + self.warnings]
 
 
 def name_keys(keys: Iterable[bytes]) -> str:

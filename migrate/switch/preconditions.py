@@ -14,6 +14,7 @@ from pyetcd.remote_cluster.recent_errors import ErrorTracker
 
 from ..background_task_names import ROUTE
 from ..errors import MigrateError
+from ..formatting import capitalize_first
 from ..state.states import PRIMARY_STATES, State
 from .health import Outage, is_unavailable
 from .options import CutoverOptions, Direction
@@ -51,7 +52,7 @@ class Inspection(NamedTuple):
     warnings: list[str]
 
     def accepted(self) -> Inspection:
-        return Inspection([], [*(each[0].upper() + each[1:] for each in self.blockers), *self.warnings])
+        return Inspection([], [*(capitalize_first(each) for each in self.blockers), *self.warnings])
 
     def with_advice(self, advice: str) -> Inspection:
         return Inspection([f"{'; '.join(self.blockers)}. {advice}"] if self.blockers else [], self.warnings)

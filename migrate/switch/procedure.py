@@ -16,6 +16,7 @@ from pyetcd.remote_cluster.supervised_thread import run_or_retry_later
 from ..background_task_names import SAVE_STATE
 from ..errors import MigrateError
 from ..fencing.pause import Pause
+from ..formatting import capitalize_first
 from ..state.operation_mutex import OperationLock
 from ..state.states import State
 from .options import CutoverOptions, Direction
@@ -51,9 +52,12 @@ class Switch:
         self._failures: list[str] = []  # Why clients cannot work after the commit or the undo.
 
     def run(self) -> dict[str, Any]:
-        """Return the report. Raises MigrateError if the switch was undone, or if clients cannot use the primary."""
+        """Return the report. Raises MigrateError if the switch was undone, or if clients cannot use the primary.
+
+        The caller must hold the router's mutex from the creation of the route plan until this method returns.
+        """
         self.old.require_open()
-        with self._router.mutex, ExitStack() as logins:
+        with ExitStack() as logins:
             try:
                 self._router.log_in(self.options, self.pause, logins)
                 self.claim()
@@ -185,7 +189,7 @@ class Switch:
 
     def route(self) -> None:
         if problem := self._router.try_route():
-            self._failures.append(problem[0].upper() + problem[1:])
+            self._failures.append(capitalize_first(problem))
         elif self.options.holds_clients:
             self.report["hold_ms"] = self.pause.milliseconds
 

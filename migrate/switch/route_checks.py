@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 from ..errors import MigrateError
 from ..fencing.run_fence_command import run_command
+from ..formatting import capitalize_first
 from ..preflight.detect_source_clients import RENEWALS_PER_TTL
 from ..source.membership import address_of
 from .options import CutoverOptions, Direction
@@ -65,7 +66,7 @@ def plan_route(direction: Direction, options: CutoverOptions, old: Side, new: Si
         elif report["tcp"] and "https" in schemes[1]:
             warnings.append(TCP_WITH_TLS.format(name=new.name))
     plan = RoutePlan(urls[source], urls[target], {host: each["ticket"] for host, each in reports.items()})
-    return plan, Inspection(blockers, [text[0].upper() + text[1:] for text in warnings])
+    return plan, Inspection(blockers, [capitalize_first(text) for text in warnings])
 
 
 def check_current_route(proxies: Proxies, primary: Sequence[str]) -> str:

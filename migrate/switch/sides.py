@@ -16,6 +16,7 @@ from ..errors import MigrateError
 from ..fencing.fence_removal import ActiveFence
 from ..fencing.fences import make_fence
 from ..fencing.pause import Pause
+from ..formatting import capitalize_first
 from ..preflight.source_checks import KINE_WARNING
 from ..source.lag import LagTracker
 from ..state.states import State
@@ -271,7 +272,7 @@ class KineSide(RemoteSide):
         self._written_at = 0.0
 
     def describe_clients(self, target: str) -> dict[str, Any]:
-        return {"warnings": [KINE_WARNING[0].upper() + KINE_WARNING[1:]]}
+        return {"warnings": [capitalize_first(KINE_WARNING)]}
 
     def prepare(self, pause: Pause) -> None:
         if not self._stops_clients:

@@ -37,17 +37,14 @@ class Fix(NamedTuple):
     def is_in(self, version: str) -> bool:
         """Return whether ``version`` is known to be free of the defect. An unknown version is not."""
         numbers = parse_version(version)
-        return numbers is not None and not self.introduced <= numbers < self._first_for(numbers)
+        return numbers is not None and not self.introduced <= numbers < _first_for(self.releases, numbers)
 
     def first_release(self, version: str) -> str:
         """Return the nearest release that fixes the defect of ``version``."""
-        return ".".join(map(str, self._first_for(parse_version(version) or self.releases[-1])))
+        return ".".join(map(str, _first_for(self.releases, parse_version(version) or self.releases[-1])))
 
     def describe(self, version: str) -> str:
         return f"etcd {version} {self.defect} (fixed in {self.first_release(version)})"
-
-    def _first_for(self, version: Version) -> Version:
-        return _first_for(self.releases, version)
 
 
 def _first_for(releases: tuple[Version, ...], version: Version) -> Version:

@@ -10,6 +10,7 @@ from pyetcd.remote_cluster.recent_errors import EXPECTED_ERRORS
 
 from ...engine.handover import describe_foreign_keys, review_switch, settle
 from ...fencing.fences import make_fence
+from ...formatting import capitalize_first
 from ...preflight.facts import ClusterFacts
 from ...preflight.results import BLOCKER, WARNING
 from ...preflight.table import run_checks
@@ -102,7 +103,7 @@ class RemoteTarget:
                 )
         if switch == "rollback" and auth["users"]:
             warnings.append("Passwords that have changed since the cutover are unchanged in the old cluster")
-        return Inspection(blockers, [text[0].upper() + text[1:] for text in warnings])
+        return Inspection(blockers, [capitalize_first(text) for text in warnings])
 
     def switch_parts(self, options: CutoverOptions) -> tuple[Side, Side, Stream]:
         link, old, prefix = self._link, self._link.primary, self._link.options.prefix
