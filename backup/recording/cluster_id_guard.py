@@ -31,7 +31,8 @@ class PinnedClient(ClusterClient):
             self.next_endpoint(endpoint or self.endpoint)
             raise WrongCluster(
                 f"cluster {cluster:x} responded, but the archive belongs to cluster {self._cluster:x}. "
-                "Check the --from URLs"
+                "If the cluster was restored or replaced, restart 'pyetcd backup run' with a new archive, and keep "
+                "this archive to restore earlier times. Otherwise, check the --from URLs"
             )
         return decode(body)
 

@@ -20,6 +20,7 @@ from pyetcd.operations.config.initial_cluster import single_node_cluster
 from pyetcd.operations.config.urls import parse_url, parse_urls
 from pyetcd.server.datadir.offline_reader import CannotReadMember
 from pyetcd.server.datadir.restore import RestoreError, RestoreOptions, restore
+from pyetcd.server.datadir.revision_bump import CLOCK, Bump
 from pyetcd.storage.bbolt.reader import CorruptBboltFile
 from pyetcd.storage.bbolt.snapshot_file import SnapshotStatus, check_digest, has_digest, read_status
 
@@ -116,7 +117,7 @@ def _add_restore(group: CommandParser) -> None:
 
         # Make Kubernetes and other clients that cache data read it again.
         pyetcd snapshot restore snapshot.db --data-dir restored.etcd \\
-          --bump-revision 1000000000 --mark-compacted
+          --bump-revision clock --mark-compacted
         """,
     )
     add = parser.add_argument
@@ -160,11 +161,12 @@ def _add_restore(group: CommandParser) -> None:
     )
     add(
         "--bump-revision",
-        type=_number,
+        type=_bump,
         default=0,
-        metavar="N",
+        metavar="N|clock",
         help="Increase the revision of the restored data by N, so that clients do not see the revision go backward "
-        "after the restore (default: %(default)s). Requires --mark-compacted.",
+        "after the restore (default: %(default)s). For a single-node cluster, 'clock' sets the revision to the Unix "
+        "time in microseconds, so that a later restore has a higher revision. Requires --mark-compacted.",
     )
     add(
         "--mark-compacted",
@@ -202,9 +204,9 @@ def _restore(args: argparse.Namespace) -> int:
     return 0
 
 
-def _number(text: str) -> int:
+def _bump(text: str) -> Bump:
     try:
-        return parse_uint(text)
+        return CLOCK if text == CLOCK else parse_uint(text)
     except ValueError as error:
         raise argparse.ArgumentTypeError(str(error)) from None
 

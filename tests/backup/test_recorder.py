@@ -112,4 +112,5 @@ def test_backup_rejects_another_cluster_that_takes_over_the_address_of_the_sourc
         write_sample_data(Client(other.endpoint), "other", keys=3)  # different users would trigger a new snapshot
         proxy.lead(other.endpoint)
         assert until(lambda: "responded, but the archive belongs to cluster" in archiver.log_text())
+        assert "with a new archive" in archiver.log_text()
         assert len(archiver.read().catalog.bases) == 1

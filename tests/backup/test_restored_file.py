@@ -10,12 +10,15 @@ import pytest
 from pyetcd.backup.file_names import BaseSnapshot
 
 from pyetcd.cli.main import main
+from pyetcd.server.datadir import revision_bump
 from pyetcd.server.datadir.state_at_revision import key_rows, read_revision_range, save_past_state, snapshot_state
 from tests.backup.recorded import NOON, Recording, Source
 from tests.backup.restored_data import restored_etcd, values_in
 from tests.migrate.workload import Client
 
 BUMP = ["--bump-revision=1000", "--mark-compacted"]
+CLOCK_BUMP = ["--bump-revision=clock", "--mark-compacted"]
+MICROSECONDS = 1_800_000_000_000_000
 Output = pytest.CaptureFixture[str]
 
 
@@ -41,9 +44,32 @@ def test_restored_file_omits_the_history_that_the_source_had_compacted(archive: 
     assert next(key_rows(restore(archive, f"--at={at}")))[1].mod_revision == first
 
 
-def test_restore_output_suggests_the_bump_revision_option(archive: Path, capsys: Output) -> None:
+@pytest.mark.parametrize(("now", "bump"), [(MICROSECONDS, MICROSECONDS - 5), (11, 1_000_000_006)])
+def test_restore_output_suggests_the_bump_revision_option(
+    archive: Path, capsys: Output, monkeypatch: pytest.MonkeyPatch, now: int, bump: int
+) -> None:
+    monkeypatch.setattr(revision_bump, "time_ns", lambda: now * 1000)
     restore(archive, "--revision=5")
-    assert "--bump-revision 1000000000 --mark-compacted" in capsys.readouterr().out
+    assert f"--bump-revision {bump} --mark-compacted" in capsys.readouterr().out
+
+
+def test_later_restore_of_an_earlier_revision_is_higher_with_the_clock_bump(
+    archive: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for revision, now in ((11, MICROSECONDS), (5, MICROSECONDS + 1)):
+        monkeypatch.setattr(revision_bump, "time_ns", lambda now=now: now * 1000)
+        restored = restore(archive, f"--revision={revision}", *CLOCK_BUMP)
+        assert read_revision_range(restored) == (now, now)
+        restored.unlink()
+
+
+def test_clock_bump_fails_and_suggests_a_number_if_the_archive_is_ahead_of_the_clock(
+    archive: Path, capsys: Output, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(revision_bump, "time_ns", lambda: 11_000)
+    assert main(["backup", "restore", str(archive), "--revision=5", f"--output={archive}.db", *CLOCK_BUMP]) == 1
+    assert "--bump-revision 1000000006" in capsys.readouterr().err
+    assert not archive.with_suffix(".db").exists()
 
 
 def test_restore_warns_if_the_revision_bump_does_not_reach_the_latest_archived_revision(

@@ -14,6 +14,7 @@ import pytest
 from pyetcd.cli.snapshot import BAD_ARGUMENTS, FAILED, main
 from pyetcd.go_compat.sizes import human_bytes
 from pyetcd.server.bootstrap import identity
+from pyetcd.server.datadir import revision_bump
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.revision import main_key, pack, to_key
 from pyetcd.storage.bbolt.page import PAGE_SIZE, Row
@@ -129,6 +130,36 @@ def test_restore_with_the_bump_revision_option_increases_the_revision(snapshot: 
     found = state(tmp_path / "data")
     assert found[Bucket.KEY][-1] == (main_key(105), b"")
     assert dict(found[Bucket.META])[b"scheduledCompactRev"] == main_key(105)
+
+
+def test_clock_bump_does_not_accumulate_when_a_restored_cluster_is_restored_again(
+    snapshot: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for now in (1_800_000_000_000_000, 1_800_000_000_000_001):
+        monkeypatch.setattr(revision_bump, "time_ns", lambda now=now: now * 1000)
+        data_dir = tmp_path / str(now)
+        assert restore(snapshot, data_dir, "--bump-revision=clock", "--mark-compacted") == 0
+        assert state(data_dir)[Bucket.KEY][-1] == (main_key(now), b"")
+        snapshot = data_dir.with_suffix(".db")
+        assert main(["save", f"--data-dir={data_dir}", str(snapshot)]) == 0
+
+
+@pytest.mark.parametrize(("now", "others", "bump"), [(105, ",b=http://localhost:2381", 100), (5, "", 1_000_000_000)])
+def test_clock_bump_fails_and_suggests_a_number_for_several_members_or_a_clock_that_is_behind(
+    snapshot: Path,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+    now: int,
+    others: str,
+    bump: int,
+) -> None:
+    monkeypatch.setattr(revision_bump, "time_ns", lambda: now * 1000)
+    url = "http://localhost:2380"
+    flags = (f"--initial-cluster=m1={url}{others}", f"--initial-advertise-peer-urls={url}", "--mark-compacted")
+    assert restore(snapshot, tmp_path / "data", "--bump-revision=clock", *flags) == FAILED
+    assert f"'--bump-revision {bump}'" in capsys.readouterr().err
+    assert restore(snapshot, tmp_path / "data", f"--bump-revision={bump}", *flags) == 0
 
 
 @pytest.mark.parametrize("flags", [["--bump-revision=5"], ["--mark-compacted"], ["--bump-revision=-1"], ["--unknown"]])

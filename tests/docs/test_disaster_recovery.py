@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import time
 from pathlib import Path
 
 import pytest
@@ -22,19 +23,22 @@ PAGE = "guides/disaster-recovery.md"
 
 def test_restored_snapshot_has_the_keys_and_a_bumped_revision(tmp_path: Path) -> None:
     require_tool("etcdctl")
+    started = time.time_ns() // 1000
     script = START_WITH_KEY + commands(PAGE, "Save a snapshot") + commands(PAGE, "Restore a snapshot")
     assert "\nconsistent\ngreeting\n" in run_on_free_ports(script, tmp_path)
-    with EtcdProcess(PYETCD, flags=[f"--data-dir={tmp_path / 'kubernetes.etcd'}"]) as bumped:
+    with EtcdProcess(PYETCD, flags=[f"--data-dir={tmp_path / 'restored.etcd'}"]) as bumped:
         response = json.loads(run(f"etcdctl --endpoints={bumped.endpoint} get greeting -w json", tmp_path))
     assert response["count"] == 1
-    assert response["header"]["revision"] > 1_000_000_000
+    assert started < response["header"]["revision"] < 2**53
 
 
 def test_restore_with_a_new_initial_cluster_token_changes_the_member_id_and_the_cluster_id(tmp_path: Path) -> None:
     require_tool("etcdctl")
     run_on_free_ports(START_WITH_KEY + commands(PAGE, "Save a snapshot"), tmp_path)
     restore = commands(PAGE, "Recover from quorum loss")
-    run(restore, tmp_path)
+    started = int(time.time()) * 1_000_000
+    saved = run(f"{restore}pyetcd snapshot save --data-dir a.etcd restored.db", tmp_path)
+    assert started <= int(re.findall(r"\(revision (\d+)\)", saved)[0]) < 2**53
     members = re.search(r"--initial-cluster (\S+)", restore)
     assert members is not None
     ids, cluster = bootstrap_ids(parse_initial_cluster(members[1]), "etcd-cluster")

@@ -9,6 +9,7 @@ from pyetcd.command_line.option_types import Integer, Size
 from pyetcd.command_line.parser import CommandParser
 from pyetcd.launch.tools import find_tool, install_advice
 from pyetcd.remote_cluster.connection_flags import add_connection_flags
+from pyetcd.server.datadir.revision_bump import CLOCK, Bump
 
 SPOOL_BYTES = 1 << 30
 DEFAULT_SERVE_URL = "http://127.0.0.1:2399"
@@ -101,16 +102,16 @@ def _add_restore(group: CommandParser) -> None:
         """Write a snapshot file that contains the data as it was at a given time or revision. To create a data
         directory from the file, use 'pyetcd snapshot restore' or 'etcdutl snapshot restore'.
 
-        If the restored cluster replaces a cluster that clients have used, pass --bump-revision and --mark-compacted to
-        'pyetcd backup restore'. Without these options, a running Kubernetes API server keeps listing objects that no
-        longer exist.""",
+        If the restored cluster replaces a cluster that clients have used, pass '--bump-revision clock
+        --mark-compacted' to 'pyetcd backup restore'. Without these options, a running Kubernetes API server keeps
+        listing objects that no longer exist.""",
         """
         pyetcd backup restore etcd-backup --at 10:31:05 --output before.db
         pyetcd backup restore etcd-backup --revision 48210 --output before.db
 
         # Make Kubernetes and other clients that cache data read it again.
         pyetcd backup restore etcd-backup --at 10:31:05 --output before.db \\
-          --bump-revision 1000000000 --mark-compacted
+          --bump-revision clock --mark-compacted
         """,
     )
     _restore_point_flags(parser)
@@ -122,11 +123,12 @@ def _add_restore(group: CommandParser) -> None:
     )
     parser.add_argument(
         "--bump-revision",
-        type=Integer(1, (1 << 62) - 1),
+        type=_bump,
         default=0,
-        metavar="N",
+        metavar="N|clock",
         help="Increase the restored revision by N, so that clients do not see the revision go backward (default: no "
-        "increase). Requires --mark-compacted.",
+        "increase). 'clock' sets the revision to the Unix time in microseconds, so that a later restore has a higher "
+        "revision. Requires --mark-compacted.",
     )
     parser.add_argument(
         "--mark-compacted",
@@ -135,6 +137,13 @@ def _add_restore(group: CommandParser) -> None:
         "watch keys then receive a compaction error and reload their caches. Requires --bump-revision.",
     )
     _archive_flags(parser)
+
+
+def _bump(text: str) -> Bump:
+    try:
+        return CLOCK if text == CLOCK else Integer(1, (1 << 62) - 1)(text)
+    except argparse.ArgumentTypeError as error:
+        raise argparse.ArgumentTypeError(f"{error}. To derive the number from the time, pass '{CLOCK}'") from None
 
 
 def _add_recover(group: CommandParser) -> None:
