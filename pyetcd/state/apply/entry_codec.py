@@ -104,7 +104,7 @@ def decode(data: bytes) -> tuple[str, Any, Caller]:
         if descriptor.name not in ("header", "ID"):
             header = message.header
             return descriptor.name, value, Caller(header.username, header.auth_revision)
-    raise ValueError(f"a Raft log entry contains no request: {data[:64].hex()}")
+    raise ValueError(f"a Raft log entry contains no request in its {len(data)} bytes")
 
 
 def decode_to_apply(data: bytes) -> tuple[str, Any, Caller]:
