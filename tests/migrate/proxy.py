@@ -83,10 +83,14 @@ class Proxy:
             if self._cut or target != self._target:  # ``cut`` or ``lead`` ran while this connection was being opened
                 self._end_all()
 
+    def _receive(self, source: socket.socket, target: socket.socket) -> bytes:
+        """Return the next bytes for ``target``, or no bytes to end the connection."""
+        return source.recv(65536)
+
     def _forward(self, source: socket.socket, target: socket.socket) -> None:
         with contextlib.suppress(OSError):
             carried = 0
-            while data := source.recv(65536):
+            while data := self._receive(source, target):
                 carried += len(data)
                 if carried > self._allowed and not self._is_closed:
                     self._passing.wait()

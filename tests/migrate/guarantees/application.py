@@ -102,7 +102,7 @@ class Application:
         """Try to write a new key. If the outcome is unknown, the checks of all other keys stay strict."""
         return self._put_once(self._new_keys("marker", 1))
 
-    def _delete_group(self, keys: Sequence[str]) -> None:
+    def delete_group(self, keys: Sequence[str]) -> None:
         deletion = rpc.RequestOp(request_delete_range=key_range(keys[0].removesuffix("0")))
         eventually("a deletion", lambda: self._send(dict.fromkeys(keys), [deletion]))
 
@@ -136,6 +136,16 @@ class Application:
         revisions = [None if call.exception() else call.result().header.revision for call in calls]
         self.history += sorted(map(h.Write, batches, revisions), key=lambda write: write.revision or 0)
 
+    def churn(self) -> None:
+        """Create, update, delete and recreate a few keys, with one range deletion halfway."""
+        keys = self._new_keys("churn", 12)
+        for number in range(80):
+            chosen = self._random.sample(keys, self._random.choice((1, 1, 3)))
+            changes = self._new_values(chosen) | {key: None for key in chosen if self._random.random() < 0.4}
+            eventually("a transaction", partial(self._send, changes, _operations(changes)))
+            if number == 40:
+                self.delete_group(keys)
+
     def large_transaction(self) -> None:
         """Change more keys than a flat transaction can."""
         parts = [self._new_values(self._new_keys("nested", 50)) for _ in range(3)]
@@ -145,7 +155,7 @@ class Application:
     def large_deletion(self) -> None:
         keys = self._new_keys("deleted", self._random.choice((MAX_OPERATIONS + 1, 200, 300, 1200)))
         self.put(keys)
-        self._delete_group(keys)
+        self.delete_group(keys)
 
     def huge_deletion(self) -> None:
         """Delete two ranges around a key that survives. No request can list all of the deleted keys."""
@@ -160,7 +170,7 @@ class Application:
         keys = self._new_keys("oversized", 4)
         with suppress(grpc.RpcError):
             self._put_once(keys, size=420_000)
-        self._delete_group(keys)
+        self.delete_group(keys)
 
     def compact_at(self, revision: int) -> None:
         self.history.append(h.Compaction(revision))

@@ -21,6 +21,7 @@ class Rule(Enum):
     LOCK = "A lock or election never has two holders."
     ONE_PRIMARY = "After a command ends, one cluster accepts the application's writes."
     OWNERSHIP = "Keys, leases and users that the migration does not own are unchanged."
+    REPLACED = "replaced.jsonl has each replaced value of another client, and no other value."
     EXACTNESS = "A switch in lockstep keeps revisions, versions and the watch history."
     LOCKSTEP = "Lockstep survives unless a step of the run can end it."
     HOLD = "Held clients see no failed call, and end at the primary."
@@ -64,6 +65,7 @@ class _Model:
         self.ended: set[int] = set()
         self.holders: dict[str, int] = {}
         self.unowned: dict[str, object] = {}
+        self.foreign: set[tuple[str, str]] = set()
 
     def apply(self, index: int, record: h.Record) -> Findings:
         match record:
@@ -94,6 +96,10 @@ class _Model:
             case h.RemainingTtl(lease, seconds, now):
                 if not self._may_have_expired(lease, now + max(seconds, 0) + TTL_ROUNDING_SECONDS):
                     yield Rule.LEASE, f"the lease {lease:x} has only {seconds} seconds left, so a renewal was lost"
+            case h.ForeignValues(pairs):
+                self.foreign.update(pairs)
+            case h.SavedValues(pairs):
+                yield from self._compare_saved(set(pairs))
             case _:
                 yield from self._apply_migration_record(index, record)
 
@@ -125,6 +131,12 @@ class _Model:
                 yield Rule.ONE_PRIMARY, f"the primary is {primary}, but writes were accepted by {accepting}"
             case h.Unowned(name, contents) if self.unowned.setdefault(name, contents) != contents:
                 yield Rule.OWNERSHIP, f"{name} changed from {self.unowned[name]} to {contents}"
+
+    def _compare_saved(self, saved: set[tuple[str, str]]) -> Findings:
+        if missing := self.foreign - saved:
+            yield Rule.REPLACED, f"the file lacks {len(missing)} values, such as {min(missing)}"
+        if extra := saved - self.foreign:
+            yield Rule.REPLACED, f"the file has {len(extra)} unexpected values, such as {min(extra)}"
 
     def _change(self, key: str, stored: Stored) -> None:
         if self.stored.pop(key, None) or stored:

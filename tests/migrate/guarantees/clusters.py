@@ -12,8 +12,8 @@ from pyetcd.launch.ports import free_port
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.testing import Etcd
 from tests.migrate.guarantees.application import LONG_TTL, PREFIX, key_range
+from tests.migrate.guarantees.relay import Relay
 from tests.migrate.guarantees.session import PATIENCE_SECONDS, Session
-from tests.migrate.proxy import Proxy
 from tests.migrate.source_clusters import three_member_cluster
 from tests.servers import LOW_BCRYPT_COST, Server, command_under_test
 from tests.upstream_tools import require_tool
@@ -23,21 +23,23 @@ LARGE_REQUESTS = "--max-request-bytes=3000000"
 ELECTION_MS = 2500  # etcd raises TTLs to 1.5 times this value, and SHORT_TTL must not change
 
 
-class StallingProxy(Proxy):
-    def resume(self) -> None:
-        """End a stall. Unlike ``mend``, this method does not end a cut."""
-        self._passing.set()
-
-
 class Cluster:
     """The base class of the clusters. ``root`` is an administrator's connection."""
 
     def __init__(self, endpoints: Sequence[str]) -> None:
         self.endpoints = endpoints
         self.endpoint = endpoints[0]
-        self.proxies = [StallingProxy(endpoint) for endpoint in endpoints]
-        self.urls = ",".join(f"http://{proxy.endpoint}" for proxy in self.proxies)
+        self.proxies = [Relay(endpoint) for endpoint in endpoints]
         self.root = Session(self.endpoint, "root", PASSWORD)
+
+    @property
+    def urls(self) -> str:
+        return ",".join(f"http://{proxy.endpoint}" for proxy in self.proxies)
+
+    def allow_failover(self) -> None:
+        """Give a single node a second address, which stands in for another member."""
+        if len(self.proxies) == 1:
+            self.proxies.append(Relay(self.endpoint))
 
     def close(self) -> None:
         self.root.close()

@@ -62,6 +62,9 @@ class Environment:
             side: cleanup.enter_context(closing(kind(folder / side, *flags[side], **options[side]))) for side in flags
         }
         self.source, self.target = self.clusters["old"], self.clusters.get("new")
+        if plan.has_late_requests:
+            for cluster in self.clusters.values():
+                cluster.allow_failover()
         if "fill_disk" in plan.steps:
             self.disk = cleanup.enter_context(closing(SmallDisk(folder / "disk", DISK_MEGABYTES, or_folder=True)))
         target_urls = self.target.urls if self.target else ""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shutil
 import time
+from contextlib import nullcontext
 
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.histories.cluster import paused
@@ -12,6 +13,7 @@ from tests.migrate.guarantees import history as h
 from tests.migrate.guarantees.application import CONSTANT_KEYS, LOCK_PREFIX, PREFIX, SHORT_TTL, key_range
 from tests.migrate.guarantees.clusters import PASSWORD
 from tests.migrate.guarantees.environment import Environment
+from tests.migrate.guarantees.late_requests import LateRequests
 from tests.migrate.guarantees.session import Session, Stuck, eventually
 from tests.servers import Server
 
@@ -79,6 +81,18 @@ class FaultSteps:
             self.app.add_candidates(f"{LOCK_PREFIX}{len(self.app.history)}/", 3)
         self.env.catch_up()
 
+    def burst_with_deletions(self) -> None:
+        """Build a backlog whose result depends on the order of its transactions."""
+        self.env.note_outage()
+        # A mirror that forwards writes needs its connection to the source for each of them.
+        with nullcontext() if self.env.plan.forwards and self.env.primary == "old" else self.env.stalled_replication():
+            self.app.churn()
+
+    def late_request(self) -> None:
+        requests = LateRequests(self.env)
+        requests.abandon()
+        requests.deliver()
+
     def restart_member(self) -> None:
         self.env.note_outage()
         cluster = self.random.choice(list(self.env.clusters.values()))
@@ -89,7 +103,9 @@ class FaultSteps:
         self.env.catch_up()
         root, key = self.env.cluster(self.env.standby).root, self.random.choice(CONSTANT_KEYS).encode()
         if self.random.random() < 0.6:
-            root.ensure("KV/Put", rpc.PutRequest(key=key, value=b"foreign"))
+            value = f"foreign {len(self.app.history)}"
+            root.ensure("KV/Put", rpc.PutRequest(key=key, value=value.encode()))
+            self.app.history.append(h.ForeignValues([(key.decode(), value)]))
         else:
             root.ensure("KV/DeleteRange", rpc.DeleteRangeRequest(key=key))
         if self.env.standby == "new":  # a target keeps the change until the source writes the key
@@ -102,8 +118,10 @@ class FaultSteps:
         root, prefix = self.env.cluster(self.env.standby).root, f"{PREFIX}foreign/{len(self.app.history)}/"
         batches, size = self.random.choice(((12, 100), (150, 1)))
         for batch in range(batches):
-            puts = [{"request_put": {"key": f"{prefix}{batch}/{n}".encode()}} for n in range(size)]
-            root.ensure("KV/Txn", rpc.TxnRequest(success=puts))
+            keys = [f"{prefix}{batch}/{n}" for n in range(size)]
+            root.ensure("KV/Txn", rpc.TxnRequest(success=[{"request_put": {"key": key.encode()}} for key in keys]))
+            if self.env.standby == "old":
+                self.app.history.append(h.ForeignValues([(key, "") for key in keys]))
         if self.env.standby == "new":
             name, request = f"the number of keys in {prefix}", rpc.RangeRequest(**key_range(prefix), count_only=True)
             self.app.history.append(h.Unowned(name, batches * size))

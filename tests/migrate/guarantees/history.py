@@ -140,6 +140,20 @@ class Unowned:
 
 
 @dataclass(frozen=True)
+class ForeignValues:
+    """The keys and values that another client wrote to the destination, and that replication will replace."""
+
+    pairs: list[tuple[str, str]]
+
+
+@dataclass(frozen=True)
+class SavedValues:
+    """The keys and values in replaced.jsonl, after replication has caught up."""
+
+    pairs: list[tuple[str, str]]
+
+
+@dataclass(frozen=True)
 class HealthyPeriod:
     """Whether replication was in lockstep before and after a period without faults."""
 
@@ -189,5 +203,5 @@ class ClientHistory:
 Record = (
     Write | Read | Comparison | Conflict | Watch | Compaction | Renewal | RemainingTtl | LeaseEnd | Acquisition | Switch
     | ClientRestart | WriteProbe | Unowned | MirrorRead | Route | HeldRequests | UnfencedClient | ClientHistory
-    | HealthyPeriod
+    | HealthyPeriod | ForeignValues | SavedValues
 )  # fmt: skip

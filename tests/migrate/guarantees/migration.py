@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import json
 import subprocess
+from base64 import b64decode
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -95,6 +97,16 @@ class Migration(Program):
             return self.process.wait(PATIENCE_SECONDS)
         except subprocess.TimeoutExpired:
             raise Stuck(f"the migration did not exit within {PATIENCE_SECONDS:g} seconds") from None
+
+    def saved_values(self) -> list[tuple[str, str]]:
+        """Return the keys and values in replaced.jsonl."""
+        file, pairs = self.data_dir / "migrate" / "replaced.jsonl", []
+        for line in file.read_text().splitlines() if file.exists() else ():
+            with suppress(json.JSONDecodeError):  # A crash or a full disk can leave a partial line.
+                entry = json.loads(line)
+                key, value = (b64decode(entry[name]).decode(errors="replace") for name in ("key", "value"))
+                pairs.append((key, value))
+        return pairs
 
     def require(self, name: str, *flags: str) -> None:
         if (result := self.subcommand(name, *flags))["exit_status"]:

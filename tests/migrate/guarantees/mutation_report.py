@@ -24,7 +24,7 @@ QUICK_SEEDS = range(1, 201)
 
 def plans_for(name: str) -> list[Plan]:
     plans = (generate(seed, SCENARIOS[seed % len(SCENARIOS)]) for seed in QUICK_SEEDS)
-    return sorted(filter(MUTATIONS[name].applies, plans), key=lambda plan: len(plan.steps))
+    return sorted(filter(MUTATIONS[name].applies, plans), key=lambda plan: (plan.has_late_requests, len(plan.steps)))
 
 
 def search(name: str, max_runs: int) -> tuple[bool, str]:

@@ -54,6 +54,14 @@ def _merge_everything(_: Any, history: Any) -> list[Any]:
     return [(history[-1][0], [change for _, changes in history for change in changes])]
 
 
+def _merge_without_deletions(original: Any, history: Any) -> list[Any]:
+    return [(revision, [each for each in changes if not each[0]]) for revision, changes in original(history)]
+
+
+def _always(*_: Any) -> bool:
+    return True
+
+
 def _replicates_exactly(step: str) -> Callable[[Any], bool]:
     return lambda plan: plan.restores_target and step in plan.undisturbed_steps
 
@@ -102,6 +110,21 @@ MUTATIONS = {
         "merge_transactions",
         _merge_everything,
         lambda plan: plan.scenario.startswith("renumbered") and "contend_during_stall" in plan.steps,
+    ),
+    "merging-loses-deletions": Mutation(
+        "pyetcd.migrate.engine.destination",
+        "merge_transactions",
+        _merge_without_deletions,
+        lambda plan: plan.scenario.startswith("renumbered") and "burst_with_deletions" in plan.steps,
+    ),
+    "replaced-values-are-not-saved": Mutation(
+        "pyetcd.migrate.engine.save_overwritten_values:ReplacedKeys", "save", _skip, lambda plan: plan.overwrites
+    ),
+    "own-values-are-saved-as-foreign": Mutation(
+        "pyetcd.migrate.engine.destination:_Decisions",
+        "is_foreign",
+        _always,
+        lambda plan: plan.restores_target and "long_outage" in plan.steps,
     ),
 }
 

@@ -41,6 +41,7 @@ class OperatorSteps:
                 target.start()
                 for key in ("constant/0", "obsolete") if self.plan.overwrites else ():
                     target.root.ensure("KV/Put", rpc.PutRequest(key=f"{PREFIX}{key}".encode(), value=b"foreign"))
+                    self.app.history.append(h.ForeignValues([(f"{PREFIX}{key}", "foreign")]))
                 if self.plan.authentication:
                     target.enable_authentication()
             self.migration.launch()

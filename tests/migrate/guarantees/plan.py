@@ -19,6 +19,7 @@ COSTLY_WORKLOAD = ("huge_deletion", "outlast_short_lease", "contend_during_stall
 FAULTS = ("kill_migration", "stop_migration", "cut_network", "restart_member")
 UPSTREAM_MIRROR_FAULTS = ("fill_disk", "mistype_source", "reroute_to_bystander")
 LOCKSTEP_BREAKERS = ("foreign_write", "foreign_burst", "long_outage", "oversized_transaction")
+LATE_REQUESTS = ("late_request", "cutover_with_late_request", "rollback_with_late_request")
 
 
 @dataclass(frozen=True)
@@ -49,7 +50,11 @@ class Plan:
     def undisturbed_steps(self) -> list[str]:
         """The steps from the start of the migration to its first fault."""
         steps = self.steps[self.steps.index("start_migration") :]
-        return list(takewhile(lambda step: step not in FAULTS + LOCKSTEP_BREAKERS, steps))
+        return list(takewhile(lambda step: step not in FAULTS + LOCKSTEP_BREAKERS + LATE_REQUESTS, steps))
+
+    @property
+    def has_late_requests(self) -> bool:
+        return any(step in LATE_REQUESTS for step in self.steps)
 
     @property
     def restores_target(self) -> bool:
@@ -106,4 +111,20 @@ def generate(seed: int, scenario: str, *, upstream: bool = False) -> Plan:
         steps = [step for step in steps if step not in LOCKSTEP_BREAKERS]
     if {"mistype_source", "reroute_to_bystander"} & set(steps):
         steps.insert(0, "start_bystander")
+    for index in range(steps.index("start_migration"), len(steps)):
+        if steps[index] == "burst" and random.random() < 0.7:
+            steps[index] = "burst_with_deletions"
+    if upstream or seed % 5 == 1:  # Replication needs many seconds to give up a write, so most quick seeds have none.
+        _add_late_request(steps, random, is_mirror=is_mirror)
     return Plan(seed, scenario, upstream, authentication, fence, prefix, tuple(steps), **settings)
+
+
+def _add_late_request(steps: list[str], random: Random, *, is_mirror: bool) -> None:
+    """Add a late request before or during a switch to a cluster that replication reaches over the network."""
+    endings = ("rollback",) if is_mirror else ("cutover", "rollback", "end_export")
+    if switches := [index for index, step in enumerate(steps) if step.endswith(endings)]:
+        index = random.choice(switches)
+        if (combined := f"{steps[index]}_with_late_request") in LATE_REQUESTS and random.random() < 0.7:
+            steps[index] = combined
+        else:
+            steps.insert(index - (steps[index - 1] == "stagger_expiries"), "late_request")

@@ -82,8 +82,10 @@ def _execute(env: Environment, starts: list[int]) -> None:
         app.renew_leases(MEDIUM_TTL)
         app.read()
         app.poll_locks()
-        if (isinstance(actor, SwitchSteps) or step.startswith("complete")) and check(app.history):
-            break
+        if isinstance(actor, SwitchSteps) or step.startswith(("complete", "verify")):
+            app.history.append(h.SavedValues(env.migration.saved_values()))
+            if check(app.history):
+                break
     for name, capture in env.unowned.items():
         env.record_unowned(name, capture)
 

@@ -19,6 +19,7 @@ from pyetcd.pb import rpc_pb2 as rpc
 from tests.migrate.guarantees import history as h
 from tests.migrate.guarantees.application import LIVE_PREFIX, LOCK_PREFIX
 from tests.migrate.guarantees.environment import Environment
+from tests.migrate.guarantees.late_requests import LateRequests
 from tests.migrate.guarantees.live_clients import LiveClients, Writer
 from tests.migrate.guarantees.operator_steps import ACCEPT_CLIENTS, OperatorSteps
 from tests.migrate.guarantees.session import Stuck, eventually
@@ -32,6 +33,7 @@ class SwitchSteps:
         self.env, self.plan, self.router = environment, environment.plan, environment.router
         self.app, self.migration, self.random = environment.app, environment.migration, environment.random
         self._operator = OperatorSteps(environment)
+        self._late = LateRequests(environment)
         self._holds = self.plan.holds
         self._live: LiveClients | None = None
 
@@ -54,6 +56,14 @@ class SwitchSteps:
 
     def disconnected_rollback(self) -> None:
         self._interrupt("rollback", self.env.disconnect)
+
+    def cutover_with_late_request(self) -> None:
+        self._begin("cutover", abandons_writes=True)
+        self._switch("cutover")
+
+    def rollback_with_late_request(self) -> None:
+        self._begin("rollback", abandons_writes=True)
+        self._switch("rollback")
 
     def cutover_with_root_client(self) -> None:
         """The fence cannot stop root, so the cutover must be refused or undone."""
@@ -113,11 +123,13 @@ class SwitchSteps:
         self.env.cleanup.callback(self._live.abort)
         self._live.await_progress()
 
-    def _begin(self, name: str) -> None:
+    def _begin(self, name: str, *, abandons_writes: bool = False) -> None:
         (self._operator.verify if name == "cutover" else self.env.await_health)()
         if self.plan.upstream and self.plan.authentication:
             dry_run = self.migration.subcommand(name, "--dry-run", *self._flags(name))
             self.env.expect_token_remedy(warned="token" in str(dry_run))
+        if abandons_writes:
+            self._late.abandon()
         self._start_clients()
 
     def _use_primary(self) -> None:
@@ -156,7 +168,10 @@ class SwitchSteps:
                 break
             self._resume_clients()
             refusal = result["stderr"]
-            if has_waiters and ACCEPT in refusal and "/locks/" in refusal:
+            if self._late.are_held and "unanswered writes" in refusal:
+                self.env.reached.add(f"{name} refused because of unanswered writes")
+                self._late.deliver()
+            elif has_waiters and ACCEPT in refusal and "/locks/" in refusal:
                 self.env.reached.add(f"{name} refused because of waiting candidates")
                 has_waiters = False
                 self._live.stop_contenders()
@@ -177,6 +192,8 @@ class SwitchSteps:
             self._live.await_progress()
             self.app.history.append(h.HeldRequests(self._live.take_errors()))
         self._move_application(name, self._lockstep(name, result), warned=bool(accepted))
+        if self._late.are_held:  # The next read shows whether the writes have changed the new primary.
+            self._late.deliver()
 
     def _read_outdated_mirror(self, rolled_back_at: int) -> None:
         request = rpc.RangeRequest(key=LIVE_PREFIX.encode(), serializable=True)

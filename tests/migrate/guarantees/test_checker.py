@@ -82,6 +82,10 @@ MISTAKES = {
     Rule.OWNERSHIP: {
         "deleted user": ([h.Unowned("users", ["app"])], [h.Unowned("users", ["app"])], [h.Unowned("users", [])]),
     },
+    Rule.REPLACED: {
+        "unsaved value": ([h.ForeignValues([("k", "x")])], [h.SavedValues([("k", "x")])], [h.SavedValues([])]),
+        "own write saved as foreign": (WRITTEN, [h.SavedValues([])], [h.SavedValues([("k", "a")])]),
+    },
     Rule.LOCKSTEP: {
         "loss without a fault": ([], [h.HealthyPeriod(False, False)], [h.HealthyPeriod(True, False)]),
         "needless renumbering": ([], [h.Switch(True, must_be_exact=True)], [h.Switch(False, must_be_exact=True)]),
