@@ -24,10 +24,15 @@ from .response_parser import UNAVAILABLE, CallEnded, status_of
 from .sockets import open_socket
 
 MAX_CALLS = 1_000_000  # A connection has a limited number of stream IDs.
+MAX_RESPONSE = 1 << 30
 
 
 class CallRefused(CallEnded):
     """The server has not processed the request, and never will."""
+
+
+class CallAbandoned(CallEnded):
+    """The client has stopped waiting. The request can still arrive if it has left this machine."""
 
 
 class PendingCall:
@@ -58,7 +63,10 @@ class PendingCall:
 
 
 class PipelinedCalls:
-    """Never reconnects. Responses must be smaller than WINDOW. The constructor raises OSError."""
+    """Never reconnects. The constructor raises OSError.
+
+    If the connection ends during a call, also through a crash, it is reset, so the kernel stops sending the request.
+    """
 
     def __init__(
         self, endpoint: Endpoint, path: str, metadata: Iterable[tuple[str, str]], context: ssl.SSLContext | None
@@ -69,6 +77,7 @@ class PipelinedCalls:
         self._close_socket = weakref.finalize(self, self._socket.close)
         with suppress(OSError):  # A Unix socket lacks this option.
             self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        self._set_reset_on_close(True)
         encoder = Encoder()
         encoder.header_table_size = 0  # Without a table, every request can repeat the same bytes.
         self._request_headers = encoder.encode(request_fields(endpoint, path, metadata), huffman=False)
@@ -77,20 +86,36 @@ class PipelinedCalls:
         self._settings = {frames.INITIAL_WINDOW_SIZE: frames.DEFAULT_WINDOW, frames.MAX_CONCURRENT_STREAMS: MAX_CALLS}
         self._stream, self._window, self._received = -1, frames.DEFAULT_WINDOW, 0
         self._input = self._headers = b""
-        self._has_settings = self._is_ending = False
-        self._output = bytearray(frames.PREFACE + frames.settings_frame({frames.INITIAL_WINDOW_SIZE: WINDOW}))
+        self._has_settings = self._is_ending = self._has_ping_ack = False
+        self._output = bytearray(frames.PREFACE + frames.settings_frame({frames.INITIAL_WINDOW_SIZE: MAX_RESPONSE}))
         self._output += frames.window_frame(0, WINDOW)
         self.wait_until(lambda: self._has_settings, time.monotonic() + CONNECT_SECONDS)
 
     def accepts_calls(self) -> bool:
         self.read(0.0)
+        self._flush()
         return not self._is_ending and self._stream < 2 * MAX_CALLS
 
-    def close(self, reason: str = "the connection was closed") -> None:
+    def ping(self, timeout: float) -> bool:
+        """Return whether the server responds in time and accepts calls. etcd allows few pings between two calls."""
+        self._has_ping_ack = False
+        self._output += frames.ping_frame(bytes(8), ack=False)
+        self.wait_until(lambda: self._has_ping_ack, time.monotonic() + timeout)
+        return self.accepts_calls()
+
+    def close(self, reason: str = "the connection was closed", error: type[CallEnded] = CallEnded) -> None:
         self._is_ending = True
+        self._set_reset_on_close(bool(self._calls))
         self._close_socket()
         for stream in list(self._calls):
-            self._end(stream, CallEnded(UNAVAILABLE, reason))
+            self._end(stream, error(UNAVAILABLE, reason))
+
+    def abandon(self) -> None:
+        self.close("the server did not respond in time", CallAbandoned)
+
+    def _set_reset_on_close(self, resets: bool) -> None:
+        with suppress(OSError):
+            self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", resets, 0))
 
     def start(self, request: bytes, timeout: float) -> PendingCall:
         """Send a request, after waiting for the server's limits. An error becomes the result of the call."""
@@ -129,7 +154,7 @@ class PipelinedCalls:
             self._flush()
             self.read(max(deadline - time.monotonic(), 0.0))
             if time.monotonic() > deadline and not condition():
-                self.close("the server did not respond in time")
+                self.abandon()
 
     def read(self, seconds: float) -> None:
         try:
@@ -149,6 +174,8 @@ class PipelinedCalls:
             if output:
                 self._socket.settimeout(CONNECT_SECONDS)
                 self._socket.sendall(output)
+        except TimeoutError:
+            self.abandon()
         except OSError as error:
             self.close(str(error))
 
@@ -195,6 +222,8 @@ class PipelinedCalls:
             self._output += frames.SETTINGS_ACK
         elif kind == frames.PING and not flags & frames.ACK:
             self._output += frames.ping_frame(payload, ack=True)
+        elif kind == frames.PING:
+            self._has_ping_ack = True
         elif kind == frames.GOAWAY:
             self._is_ending = True
             for stream in [each for each in self._calls if each > frames.read_u32(payload, 0)[0]]:

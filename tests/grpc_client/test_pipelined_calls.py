@@ -1,12 +1,15 @@
 """Pipelined calls against real servers."""
 
-from contextlib import closing
+import socket
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, nullcontext
 
 import pytest
 
 from pyetcd.grpc_client.pipelined_calls import CallRefused
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.client import AccessSettings, ClusterClient
+from pyetcd.transport.http2 import frames
 from tests.migrate.migration_process import upstream_server
 from tests.migrate.proxy import Proxy
 from tests.migrate.source_clusters import SecuredSource
@@ -60,3 +63,24 @@ def test_unanswered_call_has_an_unknown_outcome_and_later_calls_are_refused(tmp_
         error = put(calls, 1, timeout=0.01).exception()
         assert "did not respond" in error.details() and not isinstance(error, CallRefused)
         assert isinstance(put(calls, 1).exception(), CallRefused)
+
+
+@pytest.mark.parametrize("has_call", [True, False])
+def test_connection_is_reset_only_if_it_is_closed_during_a_call(has_call):
+    with socket.create_server(("127.0.0.1", 0)) as listener, ThreadPoolExecutor(1) as pool:
+        endpoint = f"127.0.0.1:{listener.getsockname()[1]}"
+        with closing(ClusterClient([endpoint])) as client:
+            opening = pool.submit(client.pipelined_calls, endpoint, PUT)
+            with listener.accept()[0] as server, server.makefile("rb") as received:
+                server.sendall(frames.settings_frame({}))
+                if has_call:
+                    put(opening.result(), 1)
+                opening.result().close()
+                with pytest.raises(ConnectionResetError) if has_call else nullcontext():
+                    assert received.read().startswith(frames.PREFACE)
+
+
+def test_etcd_accepts_one_ping_before_each_call(tmp_path):
+    with upstream_server(tmp_path) as server, closing(ClusterClient([server.endpoint])) as client:
+        calls = client.pipelined_calls(server.endpoint, PUT)
+        assert all(calls.ping(60) and put(calls, 1).result() for _ in range(10))
