@@ -31,6 +31,7 @@ class Backlog:
         if path is not None:
             path.touch(0o600)
         self._limit = MEMORY_BYTES if path is None else FILE_BYTES
+        self._has_file = path is not None
         self._changed = Condition()
         self._database = sqlite3.connect(path or ":memory:", check_same_thread=False)
         self._database.executescript(SCHEMA)
@@ -65,6 +66,10 @@ class Backlog:
                     if (size := size + len(body)) > BATCH_BYTES:
                         break
         return bodies
+
+    @property
+    def file_usage(self) -> float:
+        return self._bytes / self._limit if self._has_file else 0.0
 
     def covers(self, revision: int) -> bool:
         return self.start <= revision <= self.last

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass
@@ -14,29 +15,31 @@ from pyetcd.remote_cluster.compaction import compact, is_revision_compacted
 from pyetcd.remote_cluster.errors import SourceCompacted
 from pyetcd.remote_cluster.leases import describe_leases
 from pyetcd.remote_cluster.progress_meter import Progress
-from pyetcd.remote_cluster.recent_errors import ErrorTracker
+from pyetcd.remote_cluster.recent_errors import EXPECTED_ERRORS, ErrorTracker
 
 from ..background_task_names import REVERSE_REPLICATION
 from ..state.state_file import StateFile
-from ..state.states import DestinationRecord, StateKey, StateRecord
+from ..state.states import DestinationRecord, LockstepEnd, StateKey, StateRecord
 from .cluster_relation import Pair, is_exact_copy
 from .key_scan import KeyScan
+from .lag_growth import SHORT_BURST_SECONDS
 from .leases import LeaseReplicator
 from .lock_queues import LeasedKeys, is_candidate
-from .operations import as_operations, delete, merge_transactions
+from .operations import as_operations
+from .ordering_guards import PendingTxn
 from .origin import Changes, History, Origin, count_keys, read_key
 from .ownership import Ownership, read_history
 from .reconcile import Reconciliation
 from .remote_origin import as_changes
+from .renumbered_writer import MERGE_ABOVE, SHORTEST_RUN, RenumberedWriter
 from .revision_floor import MAX_PADDING, PADDING_KEY, raise_revision
 from .target_writer import TargetWriter, ValueTooLarge
 from .transaction_pipeline import LockstepWriter
 
 MAX_SUSPECTS = 1000  # Above this number, comparing all keys in pages is cheaper than reading single keys.
-MERGE_ABOVE = 16  # Fewer waiting transactions are written one by one, which needs no padding.
-RENUMBERED_BATCH = 200
 RESTORED_AHEAD = "that cluster was restored with --bump-revision, or another client has changed and compacted it"
 FOREIGN_CHANGE = "another client wrote to that cluster, or a lease expired there"
+LATE_WRITE = "a replicated write arrived after it had been given up and repeated, and had to be undone"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -53,6 +56,7 @@ class Rules:
     undoes_at_once: bool = False  # Whether all foreign changes are undone as soon as they are found.
     probes_at_start: bool = False  # Whether the engine rules out a loop before its first write.
     has_own_clients: bool = False  # Whether applications are expected to use the destination during replication.
+    burst_seconds: float = SHORT_BURST_SECONDS  # How long the lag may grow before lockstep ends.
 
 
 TO_OLD_CLUSTER = Rules(
@@ -85,6 +89,7 @@ class Destination:
         self.rules = rules
         self.position: int = state_file.get(rules.position_key, 0)
         self.lockstep: bool = state_file.get("lockstep", False) and not state_file.get("unmended")
+        self.lockstep_end: LockstepEnd | None = None if self.lockstep else state_file.get("lockstep_end")
         self.needs_reconcile = not self.lockstep  # The comparison also determines the next two attributes.
         self.keeps_floor = True
         self.leased = LeasedKeys()
@@ -93,7 +98,9 @@ class Destination:
         self.progress = Progress()
         self.on_progress: Callable[[], object] = lambda: None
         self.may_compact = True  # False once the destination has denied a compaction
-        self.ownership = Ownership(cluster, rules.prefix, state_file.state_dir, saves_all=rules.undoes_at_once)
+        self.ownership = Ownership(
+            cluster, rules.prefix, state_file.state_dir, rules.identity_key, saves_all=rules.undoes_at_once
+        )
         self.leases = LeaseReplicator(
             cluster, origin, lambda: self.position, self.ownership, errors, prefix=rules.prefix
         )
@@ -101,6 +108,14 @@ class Destination:
         self._writer = TargetWriter(cluster, self.leases, self.ownership)
         self._lockstep_writer = LockstepWriter(self._writer)
         self.padding_key = rules.prefix + PADDING_KEY
+        self.connection = self._writer.connection
+        self._renumbered_writer = RenumberedWriter(
+            self._writer,
+            self.padding_key if rules.pads else b"",
+            MERGE_ABOVE + 1 if rules.has_own_clients else SHORTEST_RUN,  # Their watches can see the padding key.
+            self.raise_revision,
+            self._record_applied,
+        )
         self._compacted = 1  # the last compaction of the origin that was repeated in the destination
         # Earlier versions saved "written" and "strays" with the identity.
         record: DestinationRecord = state_file.get("destination") or state_file.get(rules.identity_key, {})
@@ -125,12 +140,15 @@ class Destination:
         )
         if not (self.lockstep or self.needs_reconcile or ownership.suspects or ownership.has_gap):
             record["keeps_floor"] = self.keeps_floor
-        return StateRecord(
+        entries = StateRecord(
             lockstep=self.lockstep,
             unmended=self.needs_reconcile,
             foreign_writes=ownership.foreign_writes,
             destination=record,
         )
+        if self.lockstep_end is not None:
+            entries["lockstep_end"] = self.lockstep_end
+        return entries
 
     @property
     def is_consistent(self) -> bool:
@@ -144,7 +162,7 @@ class Destination:
         """Write the transactions that follow ``position``, or the first few of them."""
         if not self.lockstep:
             try:
-                self._write_renumbered(history[:RENUMBERED_BATCH])
+                self._write_renumbered(history)
             except ValueTooLarge as error:
                 current = read_key(self.origin.range, error.key)
                 if current is not None and len(current.value) >= error.size:
@@ -193,19 +211,16 @@ class Destination:
 
     def _write_renumbered(self, history: History) -> None:
         selected = [each for each in history if each[1]]
-        for revision, changes in merge_transactions(selected) if len(selected) > MERGE_ABOVE else selected:
-            self.raise_revision(revision - 1)
-            operations, _ = as_operations(changes)
-            kvs = [kvpb.KeyValue.FromString(body) for _, body in changes]
-            deleted = {kv.key for kv, (is_deleted, _) in zip(kvs, changes, strict=True) if is_deleted}
-            self.has_repeats |= any(kv.create_revision and kv in self.ownership.sent for kv in kvs)
-            # A key that one transaction has deleted and created again needs a new create revision.
-            self._writer.write([delete(each.request_put.key) for each in operations if each.request_put.key in deleted])
-            self._writer.write(operations)
-            for kv, (is_deleted, _) in zip(kvs, changes, strict=True):
-                self.leased.update(kv.key, None if is_deleted else kv)
-            self.position = revision
-        self.position = history[-1][0] if history else self.position
+        kvs = (kvpb.KeyValue.FromString(body) for _, changes in selected for _, body in changes)
+        sent = self.ownership.sent  # It also has the announced writes that the last run did not reach.
+        self.has_repeats |= any(kv.create_revision and kv in sent and not sent.explains(kv) for kv in kvs)
+        if history and self._renumbered_writer.write_some(selected, needs_floor=self.keeps_floor):
+            self.position = history[-1][0]
+
+    def _record_applied(self, txn: PendingTxn) -> None:
+        for is_deleted, kv in txn.changes:
+            self.leased.update(kv.key, None if is_deleted else kv)
+        self.position = txn.revision
 
     def leave_lockstep(self, reason: str) -> None:
         """Give up equal revision numbers, and compare all keys next."""
@@ -213,6 +228,9 @@ class Destination:
         if self.lockstep:
             if self.position >= self.overwrite_until:
                 self.overwrite_until = 0
+            with suppress(*EXPECTED_ERRORS):
+                reason = LATE_WRITE if reason == FOREIGN_CHANGE and self.ownership.has_late_write() else reason
+            self.lockstep_end = LockstepEnd(reason=reason, revision=self.position, at=time.time())
             self._errors.warn(
                 f"the revision numbers of {self.rules.label} have diverged. Replication continues. Clients that "
                 "switch to that cluster will have to restart their watches",
@@ -230,6 +248,7 @@ class Destination:
         if is_first and self.rules.overwrites:
             self.overwrite_until = ownership.revision
         if not self.lockstep:
+            self._renumbered_writer.finish_interrupted_run()
             ownership.audit()
         if ownership.has_gap:
             self.needs_reconcile, self._may_resume, ownership.has_gap = True, False, False
@@ -323,7 +342,7 @@ class Destination:
         reconciliation.run(scan.pairs(on_newer_revision))
         self.position, self.leased, self.needs_reconcile = scan.revision, reconciliation.leased, False
         self.ownership.foreign_keys -= earlier - self.ownership.suspects.keys()
-        self.ownership.foreign_keys |= reconciliation.kept
+        self.ownership.foreign_keys |= reconciliation.kept - self.ownership.suspects.keys()
         self.ownership.is_partial = self.has_unknown_keys = False
 
     # -- revisions ---------------------------------------------------------------------------------------------------

@@ -6,6 +6,7 @@ docs/concepts/how-migration-works.md#writing-to-another-cluster explains its rul
 - Lockstep: Each transaction keeps its revision number for as long as etcd allows it (transaction_pipeline.py).
 - Revision floor: After that, no change gets a lower revision than it has in the origin (revision_floor.py).
 - Ownership: Every change of the destination is either the engine's or is examined (ownership.py, leases.py).
+- Late writes: An abandoned write fails or is undone, and no switch overtakes it (abandoned_writes.py).
 - Compaction: The destination keeps as much history as the origin (destination.py).
 - Handover: Before clients switch, renumbered history is compacted, and remaining risks are reported (handover.py).
 """
@@ -15,6 +16,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from typing import Any, NamedTuple
 
 from pyetcd.remote_cluster.client import ClusterClient
@@ -22,23 +24,25 @@ from pyetcd.remote_cluster.errors import SourceCompacted, WriteOutcomeUnknown
 from pyetcd.remote_cluster.recent_errors import EXPECTED_ERRORS, ErrorTracker, describe_error
 from pyetcd.remote_cluster.supervised_thread import RETRY_INTERVAL_SECONDS, SupervisedThread
 
-from ..background_task_names import LOOP_CHECK, SAVE_STATE
+from ..background_task_names import LOOP_CHECK, SAVE_STATE, SILENT_MEMBERS
 from ..errors import MigrateError
 from ..state.state_file import StateFile
 from .cluster_relation import ECHO_SECONDS, MIRROR_ECHO_SECONDS, ReplicationLoop
 from .destination import Destination, Rules
+from .lag_growth import LagGrowth
 from .origin import Origin
+from .silent_members import poll_silent_members
 from .target_writer import IN_DOUBT_SECONDS, TooLarge
 
-MERGE_ABOVE_LAG = 2000  # above this lag, catching up takes priority over lockstep unless the lag is shrinking
-TREND_SECONDS = 10.0
-LOSING_PERIODS = 3  # A shorter burst does not end lockstep.
 MAINTENANCE_SECONDS = 1.0
 IDLE_GAP = 100  # The handover closes this gap. Without it, opposite moves of two prefixes would pad each other.
 POLL_SECONDS = 0.002
 STOP_SECONDS = 30
 LOOP_CHECK_SECONDS = 30.0
 REPORT_SECONDS = 60.0
+SILENT_POLL_SECONDS = 5.0
+SHARED_FIELDS = ("lag_trend", "replaced_keys", "keeps_lockstep", "lockstep_end", "lockstep_warning")
+"""The fields of ``Engine.status`` that a move and an export show at the top level."""
 
 
 class Checkpoint(NamedTuple):
@@ -66,13 +70,15 @@ class Engine:
         self._errors = errors
         self._work = SupervisedThread(rules.task, self._step, errors, on_failure=self._handle_failure)
         self._loop_check = SupervisedThread(LOOP_CHECK, self._check_for_loop, errors, interval=MAINTENANCE_SECONDS)
+        poll = partial(poll_silent_members, cluster, self.destination.ownership.abandoned)
+        self._silent_members = SupervisedThread(SILENT_MEMBERS, poll, errors, interval=SILENT_POLL_SECONDS)
         self.loop = ""  # The message about a replication loop, after which this engine writes nothing.
         self._has_begun = False
         self._step_began = 0.0
         self._reported = self.destination.ownership.replaced.count, 0.0  # with the earliest time of the next report
         self._maintained_at = self._requested_at = 0.0
         self._checkpoint = 0.0, Checkpoint(0, 0)  # with the time at which its audit began
-        self._trend = 0.0, 0, 0  # the time of the last measurement, the lag, and how often in a row it has grown
+        self._growth = LagGrowth(rules.burst_seconds, time.monotonic())
 
     @property
     def position(self) -> int:
@@ -91,16 +97,19 @@ class Engine:
         self.destination.leases.only_probes = self.destination.rules.probes_at_start
         self.destination.leases.start()
         self._loop_check.start()
+        self._silent_members.start()
         self._work.start()
 
     def stop(self) -> None:
         """Stop after the current transaction, and save the progress. Raises MigrateError if the thread continues."""
         self._work.stop()
         self._loop_check.stop()
+        self._silent_members.stop()
         self.destination.leases.stop()
         if not self._work.has_ended(STOP_SECONDS):
             label = self.destination.rules.label
             raise MigrateError(f"replication to {label} did not stop within {STOP_SECONDS} seconds")
+        self.destination.connection.close()
         self.save()
 
     def catch_up(self, revision: int, check: Callable[[], object]) -> Checkpoint:
@@ -123,10 +132,13 @@ class Engine:
         return self._checkpoint[1]
 
     def status(self, lag: int) -> dict[str, Any]:
-        """Return the JSON status. While replication is stalled, the field ``lockstep`` is false."""
+        """Return the JSON status. While replication is stalled, ``lockstep`` is false, unlike ``keeps_lockstep``."""
         problem, foreign_writes = self.stall_reason, self.destination.ownership.foreign_writes
         result = {"position": self.position, "lag_revisions": lag, "lockstep": self.lockstep and not problem}
+        result["keeps_lockstep"] = self.lockstep
         optional = {
+            "lockstep_end": self.destination.lockstep_end,
+            "lockstep_warning": self.lockstep and self._growth.warning(lag),
             "lag_trend": lag and self._origin.lag.trend,
             "foreign_writes": foreign_writes,
             "replaced_keys": self.destination.ownership.replaced.count,
@@ -138,6 +150,7 @@ class Engine:
         destination, self._step_began = self.destination, time.monotonic()
         if self.loop:
             raise ReplicationLoop(self.loop)
+        destination.connection.keep_alive()
         try:
             if not self._has_begun:
                 self._begin()
@@ -160,7 +173,7 @@ class Engine:
         self._origin.require_distinct(self._cluster)
         self.destination.leases.adopt_sent_grants()
         self.destination.audit()
-        self._trend = time.monotonic(), 0, 0
+        self._growth = LagGrowth(self.destination.rules.burst_seconds, time.monotonic())
         self._has_begun = True
 
     def _probe(self, seconds: float) -> None:
@@ -208,8 +221,10 @@ class Engine:
         if is_explained:
             destination.sync_compaction()
             self._checkpoint = began, Checkpoint(self.position, destination.ownership.revision)
-        if destination.lockstep and self._falls_behind():
-            destination.leave_lockstep("the write rate is too high to repeat each transaction separately")
+        if destination.lockstep and self._growth.is_due(now := time.monotonic()):
+            lag = self._origin.revision() - self.position
+            if reason := self._growth.sample(now, lag, self._origin.backlog_usage()):
+                destination.leave_lockstep(reason)
         self._maintained_at = time.monotonic()
 
     def _on_progress(self) -> None:
@@ -221,16 +236,10 @@ class Engine:
             self.save()
             self._maintained_at = time.monotonic()
 
-    def _falls_behind(self) -> bool:
-        now, (since, before, periods) = time.monotonic(), self._trend
-        if now - since >= TREND_SECONDS:
-            lag = self._origin.revision() - self.position
-            self._trend = now, lag, periods + 1 if lag > max(before, MERGE_ABOVE_LAG) else 0
-        return self._trend[2] >= LOSING_PERIODS
-
     def _handle_failure(self, problem: Exception) -> float:
         """Prepare a retry, and return a delay that is long enough for any write in flight to finish."""
         self._has_begun = False
+        self.destination.connection.close()
         self._cluster.identity.mark_unverified()  # The error may have come from a different cluster.
         self._cluster.next_endpoint(self._cluster.endpoint)
         self.destination.leases.clear_cache()

@@ -18,6 +18,7 @@ from .leases import renew_leases
 from .lock_queues import group_queues
 from .origin import read_key
 from .save_overwritten_values import describe_undone_writes
+from .silent_members import ACCEPT_UNANSWERED, wait_for_late_writes
 
 MAX_NAMED = 20
 STALL_SECONDS = 10.0
@@ -30,9 +31,10 @@ class Review(NamedTuple):
 
     risks: list[str]
     warnings: list[str]
+    advice: str = ACCEPT
 
     def blockers(self, is_accepted: bool) -> list[str]:
-        return [] if is_accepted else [f"{risk}. {ACCEPT}" for risk in self.risks]
+        return [] if is_accepted else [f"{risk}. {self.advice}" for risk in self.risks]
 
     def notices(self, is_accepted: bool) -> list[str]:
         return [capitalize_first(text) for text in self.risks * is_accepted + self.warnings]
@@ -101,6 +103,12 @@ def review_switch(destination: Destination, *, may_compact: bool) -> Review:
     return review
 
 
+def review_unanswered_writes(destination: Destination, check: Callable[[], object]) -> Review:
+    """Return the members that can still get an abandoned write. Audit the destination afterward."""
+    risks = wait_for_late_writes(destination.cluster, destination.ownership.abandoned, check)
+    return Review(risks, [], ACCEPT_UNANSWERED)
+
+
 def settle(engine: Engine, check: Callable[[], object], revision: int = 0) -> Checkpoint:
     """Wait for ``revision`` and any necessary repair. Raises MigrateError if replication stays stalled."""
     worked_at = time.monotonic()
@@ -139,6 +147,7 @@ def hand_over(engine: Engine, check: Callable[[], object], *, may_compact: bool)
             if may_compact:
                 destination.compact(min(destination.position + 2, destination.ownership.revision))
     finally:
+        destination.connection.close()
         engine.save()
     return len(alive)
 

@@ -29,7 +29,7 @@ def write_in_one_revision(writer: TargetWriter, operations: list[rpc.RequestOp],
     if not deleted:
         return 0
     if len(deleted) == len(operations) and (lease := _lease_with_exactly(writer.cluster, deleted)):
-        response = writer.send(REVOKE, rpc.LeaseRevokeRequest(ID=lease), rpc.LeaseRevokeResponse.FromString)
+        response = writer.send(REVOKE, rpc.LeaseRevokeRequest(ID=lease), operations, rpc.LeaseRevokeResponse.FromString)
         writer.leases.clear_cache()
         return writer.record(operations, response.header.revision)
     shorter = list(islice(_with_ranges(writer.cluster, operations), MAX_RANGES))

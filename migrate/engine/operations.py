@@ -12,7 +12,7 @@ from .origin import Changes, History
 
 MAX_OPS = 128  # the default of --max-txn-ops
 MAX_GUARDED_KEYS = MAX_OPS - 2  # The same limit applies to comparisons, two of which check the order and the cluster.
-TOP_OPS = 3  # The most operations or comparisons at the top of a nested transaction.
+TOP_OPS = 4  # The most operations or comparisons at the top of a nested transaction.
 MAX_BYTES = 1 << 20
 
 
@@ -27,6 +27,14 @@ def delete(key: bytes, range_end: bytes = b"") -> rpc.RequestOp:
 def unchanged_since(key: bytes, revision: int) -> rpc.Compare:
     """Return a comparison that fails if the key has a value that was written after ``revision``."""
     return rpc.Compare(result=rpc.Compare.LESS, target=rpc.Compare.MOD, key=key, mod_revision=revision + 1)
+
+
+def exists(key: bytes) -> list[rpc.Compare]:
+    """Return a comparison that fails if the key is missing, or no comparison for b"".
+
+    Together with ``unchanged_since``, it never holds again after the key's next change.
+    """
+    return [rpc.Compare(result=rpc.Compare.GREATER, target=rpc.Compare.VERSION, key=key, version=0)] if key else []
 
 
 def is_put(operation: rpc.RequestOp) -> bool:

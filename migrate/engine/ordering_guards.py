@@ -9,25 +9,44 @@ from collections.abc import Iterable, Iterator
 from itertools import islice
 from typing import NamedTuple
 
+from pyetcd.pb import kv_pb2 as kvpb
 from pyetcd.pb import rpc_pb2 as rpc
 
-from .operations import MAX_BYTES, MAX_GUARDED_KEYS, as_operations, is_put, operation_key, unchanged_since
+from .operations import (
+    MAX_BYTES,
+    MAX_GUARDED_KEYS,
+    MAX_OPS,
+    as_operations,
+    exists,
+    is_put,
+    operation_key,
+    unchanged_since,
+)
 from .origin import Changes
 from .target_writer import Guards
+
+OWN_KEYS = b"pyetcd/migrate/", b"pyetcd/migrate0"  # A cutover first creates its lock in this range.
 
 
 class PendingTxn(NamedTuple):
     """A transaction of the origin.
 
-    ``is_exact`` is false if it changes a key twice, which a request cannot do. ``is_small`` is true if it is also
-    certain to fit within etcd's default request limits with its guards.
+    ``fits`` is true if it is certain to fit within etcd's default request limits with its guards. ``existing`` is one
+    of its keys that exists before it, or b"". ``recreated`` has the keys that it deletes and then creates again.
     """
 
     revision: int
     operations: list[rpc.RequestOp]
     size: int
-    is_exact: bool
-    is_small: bool
+    fits: bool
+    changes: list[tuple[bool, kvpb.KeyValue]]
+    existing: bytes
+    recreated: list[bytes]
+
+    @property
+    def is_exact(self) -> bool:
+        """Whether no key changes twice, which a request cannot do."""
+        return len(self.operations) == len(self.changes)
 
 
 class GuardedTxn(NamedTuple):
@@ -45,10 +64,26 @@ class GuardedTxn(NamedTuple):
 
 def make_pending_txn(revision: int, changes: Changes) -> PendingTxn:
     operations, _ = as_operations(changes)
-    size, is_exact = sum(operation.ByteSize() for operation in operations), len(operations) == len(changes)
-    return PendingTxn(
-        revision, operations, size, is_exact, is_exact and len(changes) <= MAX_GUARDED_KEYS and size <= MAX_BYTES
-    )
+    size = sum(operation.ByteSize() for operation in operations)
+    kvs = [(is_deleted, kvpb.KeyValue.FromString(body)) for is_deleted, body in changes]
+    existed = {kv.key: is_deleted or kv.version > 1 for is_deleted, kv in reversed(kvs)}
+    deleted = {kv.key for is_deleted, kv in kvs if is_deleted}
+    recreated = [each.request_put.key for each in operations if each.request_put.key in deleted]
+    fits = len(operations) <= MAX_GUARDED_KEYS and size <= MAX_BYTES
+    return PendingTxn(revision, operations, size, fits, kvs, next(filter(existed.get, existed), b""), recreated)
+
+
+def expiring_guards(txn: PendingTxn, likely_to_change: Iterable[bytes], others: Guards) -> Guards:
+    """Return comparisons that fail if the request arrives after its revision, as far as ``others`` leave room.
+
+    etcd cannot compare the cluster's revision, and a deleted key looks like a key that never existed. A transaction
+    that only creates keys therefore relies on a later change of some other key.
+    """
+    guards = exists(txn.existing)
+    if not guards:
+        guards = [unchanged_since(key, txn.revision - 1) for key in (OWN_KEYS[0], *likely_to_change) if key]
+        guards[0].range_end = OWN_KEYS[1]
+    return guards[: MAX_OPS - len(others)]
 
 
 def add_guards(transactions: Iterable[PendingTxn], position: int, identity: Guards) -> Iterator[GuardedTxn]:

@@ -42,6 +42,9 @@ class Origin(Protocol):
     def retain(self, after: int) -> None:
         """Announce that only the transactions after this revision are still needed."""
 
+    def backlog_usage(self) -> float:
+        """Return the used share of the backlog file, or 0 if the origin's history takes the place of that file."""
+
     def compact_revision(self) -> int: ...
 
     def live_leases(self, known: set[int]) -> set[int]:

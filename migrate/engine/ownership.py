@@ -22,6 +22,7 @@ from pyetcd.remote_cluster.errors import ClusterUnavailable, SourceCompacted
 from pyetcd.remote_cluster.transactions import Transaction, TransactionAssembler, raise_if_ended
 from pyetcd.remote_cluster.watch_reader import WatchReader
 
+from .abandoned_writes import AbandonedWrites
 from .foreign_key_log import ForeignKeyLog
 from .operations import unchanged_since
 from .origin import read_keys
@@ -101,13 +102,15 @@ class Ownership:
         has_unconfirmed_writes: Whether an audit has found own writes that were not seen acknowledged.
     """
 
-    def __init__(self, cluster: ClusterClient, prefix: bytes, directory: Path, *, saves_all: bool) -> None:
+    def __init__(self, cluster: ClusterClient, prefix: bytes, directory: Path, name: str, *, saves_all: bool) -> None:
         """If ``saves_all`` is true, each foreign value is saved when it is found, and not only when it is replaced."""
         self.revision = self.checked = self.foreign_writes = 0
         self.foreign_keys: set[bytes] = set()
         self.suspects: dict[bytes, bool] = {}
         self.is_partial = self.has_gap = self.has_unconfirmed_writes = False
         self.sent = SentWrites(directory)
+        self.abandoned = AbandonedWrites(directory, name)
+        self.abandoned.record_outcomes([], None)  # This takes over the writes of a killed process.
         self.replaced = ReplacedKeys(directory)
         self._cluster = cluster
         self._prefix = prefix
@@ -190,6 +193,15 @@ class Ownership:
         self._own_revisions.clear()
         self._own_keys.clear()
 
+    def has_late_write(self) -> bool:
+        """Return whether the first unexamined revision is an abandoned write."""
+        if not self.abandoned:
+            return False
+        with suppress(SourceCompacted):
+            for transaction in read_history(self._cluster, self.checked, min(self.checked + 1, self.revision)):
+                return self.abandoned.explains([event.kv for event in transaction.events])
+        return False
+
     def suspect(self, kvs: Iterable[kvpb.KeyValue]) -> None:
         self.suspects.update({kv.key: kv.version <= 1 or self.suspects.get(kv.key, False) for kv in kvs})
 
@@ -197,10 +209,13 @@ class Ownership:
         return revision > self.checked and revision not in self._own_revisions
 
     def _is_unexplained(self, kv: kvpb.KeyValue) -> bool:
-        return self._is_unexamined(kv.mod_revision) and not self.sent.explains(kv)
+        return self._is_unexamined(kv.mod_revision) and not (self.sent.explains(kv) or self.abandoned.explains([kv]))
 
     def _explain(self, kvs: list[kvpb.KeyValue]) -> None:
         foreign = [kv for kv in kvs if not self.sent.explains(kv)]
+        if foreign and self.abandoned.claim(kvs):
+            foreign = []
+            self.foreign_keys.difference_update(kv.key for kv in kvs)
         lost = {kv.key for kv in foreign if self._own_keys.get(kv.key, 0) > kv.mod_revision}
         self.replaced.save(kv for kv in foreign if kv.create_revision and (self._saves_all or kv.key in lost))
         self.foreign_writes += bool(foreign)

@@ -11,7 +11,7 @@ from pyetcd.pb import rpc_pb2 as rpc
 
 from .cluster_relation import Pair
 from .lock_queues import LeasedKeys, group_queues, parent
-from .operations import MAX_BYTES, delete, put
+from .operations import MAX_BYTES, delete, operation_key, put
 from .target_writer import TargetWriter
 
 STEP_KEYS = 1000
@@ -67,6 +67,7 @@ class Reconciliation:
         self._replaced: list[kvpb.KeyValue] = []
         self._deletes: list[rpc.RequestOp] = []
         self._puts: list[rpc.RequestOp] = []
+        self._updated = b""  # One of the keys in ``_puts`` that exists.
         self._bytes = self._keys = 0
 
     def run(self, pairs: Iterable[Pair]) -> None:
@@ -101,6 +102,7 @@ class Reconciliation:
             return
         if actual is None or not is_equal or self._decisions.should_rewrite(wanted, actual):
             self._puts.append(put(key, wanted.value, wanted.lease))
+            self._updated = self._updated if actual is None else key
 
     def _note_leased(self, kv: kvpb.KeyValue) -> bool:
         """Return whether the key's creation order must be kept.
@@ -145,8 +147,9 @@ class Reconciliation:
     def flush(self) -> None:
         self._writer.ownership.replaced.save(self._replaced)
         self._replaced = []
-        self._writer.write(self._deletes)
-        self._writer.write(self._puts)
+        self._writer.write(self._deletes, operation_key(self._deletes[0]) if self._deletes else b"")
+        self._writer.write(self._puts, self._updated)
+        self._updated = b""
         self._on_progress(self._bytes, self._keys)
         self._deletes, self._puts, self._bytes, self._keys = [], [], 0, 0
 

@@ -88,6 +88,9 @@ class RemoteOrigin:
         self.backlog.restart_at(after)
         self._watch = self._watch or _Watch(self)
 
+    def backlog_usage(self) -> float:
+        return self.backlog.file_usage
+
     def compact_revision(self) -> int:
         if is_revision_compacted(self.cluster, self._compacted):
             found = first_readable_revision(self.cluster, self._compacted, self.revision())

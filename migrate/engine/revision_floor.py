@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable
 
 import grpc
@@ -11,7 +12,7 @@ from pyetcd.remote_cluster.errors import UnexpectedWrite
 
 from .operations import delete, put
 from .origin import read_key
-from .target_writer import RESPONSE_TIMEOUT_SECONDS, TargetWriter, raise_first_error
+from .target_writer import TargetWriter, may_repeat, raise_first_error
 
 PADDING_KEY = b"pyetcd/migrate/padding"
 MAX_PADDING = 150_000
@@ -25,6 +26,7 @@ def raise_revision(writer: TargetWriter, key: bytes, revision: int, on_progress:
     if ownership.revision >= revision:
         return
     writer.write(operations)
+    applied_at = time.monotonic()
     while (missing := min(revision - 1 - ownership.revision, IN_FLIGHT)) > 0:
         writer.announce(operations)
         padding = read_key(cluster.range, key)
@@ -32,11 +34,16 @@ def raise_revision(writer: TargetWriter, key: bytes, revision: int, on_progress:
             raise UnexpectedWrite(f"another client has deleted the padding key at {cluster.endpoint}")
         # This guard holds in any order of the requests, but neither in another cluster nor after the deletion.
         guard = rpc.Compare(target=rpc.Compare.CREATE, key=key, create_revision=padding.create_revision)
-        requests = [rpc.TxnRequest(compare=[guard], success=operations)] * missing
-        responses = cluster.call_pipelined(TXN, requests, rpc.TxnResponse.FromString, RESPONSE_TIMEOUT_SECONDS)
+        request = rpc.TxnRequest(compare=[guard], success=operations)
+        with writer.connection.calls(TXN) as start:
+            calls = [start(request, operations) for _ in range(missing)]
+            responses = [each.exception() or rpc.TxnResponse.FromString(each.result()) for each in calls]
         applied = [each.header.revision for each in responses if not isinstance(each, grpc.RpcError) and each.succeeded]
         for each in sorted(applied):
             writer.record(operations, each)
+        applied_at = time.monotonic() if applied else applied_at
+        if any(map(may_repeat, responses)) and cluster.pause_for_retry(applied_at):
+            responses = [each for each in responses if not may_repeat(each)]
         raise_first_error(responses)
         try:
             on_progress()

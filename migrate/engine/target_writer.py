@@ -21,12 +21,12 @@ from pyetcd.remote_cluster.errors import UnexpectedWrite, WriteOutcomeUnknown
 from ..compare.diff import format_key
 from ..errors import MigrateError
 from .leases import LeaseReplicator
-from .operations import MAX_GUARDED_KEYS, is_put, nest, operation_key
+from .operations import MAX_GUARDED_KEYS, exists, is_put, nest, operation_key
 from .ownership import Ownership
+from .write_connection import WriteConnection
 
 T = TypeVar("T")
 PUT = "/etcdserverpb.KV/Put"
-RESPONSE_TIMEOUT_SECONDS = 5.0
 IN_DOUBT_SECONDS = 8.0  # etcd abandons a request after 5 s plus two election timeouts
 GUARDED_ATTEMPTS = 3  # A client that keeps writing a key must not stop replication. The audit saves its last value.
 LIMIT_ERRORS = ("request is too large", "too many operations", "larger than max")
@@ -48,13 +48,14 @@ class TargetWriter:
     """Writes to ``cluster``, grants the leases that the writes need, and reports each write to ``ownership``.
 
     The methods raise WriteOutcomeUnknown if a request gets no response. Wait IN_DOUBT_SECONDS before a retry. Until
-    then, etcd could still apply the unanswered request and overwrite a later write.
+    then, etcd could still apply a request that it has received. abandoned_writes.py covers those that arrive later.
     """
 
     def __init__(self, cluster: ClusterClient, leases: LeaseReplicator, ownership: Ownership) -> None:
         self.cluster = cluster
         self.leases = leases
         self.ownership = ownership
+        self.connection = WriteConnection(cluster, ownership.abandoned)
 
     def identity_guards(self) -> Guards:
         condition = self.cluster.identity.txn_guard()
@@ -63,16 +64,19 @@ class TargetWriter:
             condition = self.cluster.identity.txn_guard()
         return [condition] if condition is not None else []
 
-    def write(self, operations: list[rpc.RequestOp]) -> None:
-        """Apply ``operations`` in as few transactions as the cluster allows, even if other clients are writing."""
+    def write(self, operations: list[rpc.RequestOp], existing: bytes = b"") -> None:
+        """Apply ``operations`` in as few transactions as the cluster allows, even if other clients are writing.
+
+        ``existing`` is one of their keys that the cluster should have. It makes the request fail if it arrives late.
+        """
         if not operations:
             return
         try:
             for attempt in range(MAX_CHANGES):  # Each failure verifies the cluster again, and selects another guard.
                 with suppress(UnexpectedWrite):
-                    self._save_and_write(operations, attempt)
+                    self._save_and_write(operations, attempt, b"" if attempt else existing)
                     return
-            self._save_and_write(operations, MAX_CHANGES)
+            self._save_and_write(operations, MAX_CHANGES, b"")
         except TooLarge as error:
             if len(operations) == 1:
                 key = operation_key(operations[0])
@@ -85,16 +89,18 @@ class TargetWriter:
             self.write(operations[: len(operations) // 2])
             self.write(operations[len(operations) // 2 :])
 
-    def _save_and_write(self, operations: list[rpc.RequestOp], attempt: int) -> None:
+    def _save_and_write(self, operations: list[rpc.RequestOp], attempt: int, existing: bytes) -> None:
         """Save the values of other clients that ``operations`` replace, and write unless there are newer ones."""
         keys = list(map(operation_key, operations))
         if attempt or len(keys) > MAX_GUARDED_KEYS:
             self.ownership.read_revision()
             self.ownership.audit()
         saved = self.ownership.save_foreign_values(keys)
-        if attempt < GUARDED_ATTEMPTS and len(keys) <= MAX_GUARDED_KEYS:
+        guarded = keys if len(keys) <= MAX_GUARDED_KEYS else [key for key in keys if key == existing]
+        if attempt < GUARDED_ATTEMPTS and guarded:
+            unchanged = [self.ownership.guard(key, saved.get(key, 0)) for key in guarded]
             with suppress(TooLarge):  # The guards are no reason to split a transaction.
-                self.write_atomically(operations, [self.ownership.guard(key, saved.get(key, 0)) for key in keys])
+                self.write_atomically(operations, [*exists(existing), *unchanged])
                 return
         self.write_atomically(operations)
 
@@ -111,12 +117,12 @@ class TargetWriter:
         self.announce(operations)
         request = rpc.TxnRequest(compare=[*self.identity_guards(), *guards], success=nest(sent_as or operations))
         try:
-            response = self.send(TXN, request, rpc.TxnResponse.FromString)
+            response = self.send(TXN, request, operations, rpc.TxnResponse.FromString)
         except TooLarge:
             if len(operations) > 1 or not is_put(operations[0]):
                 raise
             # A value just below the limit leaves no room for guards. The client checks the identity before a put.
-            header = self.send(PUT, operations[0].request_put, rpc.PutResponse.FromString).header
+            header = self.send(PUT, operations[0].request_put, operations, rpc.PutResponse.FromString).header
             return self.record(operations, header.revision)
         if not response.succeeded:
             self.cluster.identity.record_guard_failure()
@@ -130,13 +136,14 @@ class TargetWriter:
         self.leases.ensure_granted({each.request_put.lease for each in operations} - {0})
         self.ownership.sent.add(map(_as_write, operations))
 
-    def send(self, path: str, request: Any, decode: Callable[[bytes], T]) -> T:
+    def send(self, path: str, request: Any, operations: list[rpc.RequestOp], decode: Callable[[bytes], T]) -> T:
         began = time.monotonic()
         while True:
             try:
-                return self.cluster.call_once(path, request, decode, timeout=RESPONSE_TIMEOUT_SECONDS)
+                with self.connection.calls(path) as start:
+                    return decode(start(request, operations).result())
             except grpc.RpcError as error:
-                if not (is_overloaded(error) and self.cluster.pause_for_retry(began)):
+                if not (may_repeat(error) and self.cluster.pause_for_retry(began)):
                     raise _translate(error) from None
 
     def record(self, operations: list[rpc.RequestOp], revision: int) -> int:
@@ -158,9 +165,14 @@ def raise_first_error(responses: Sequence[object]) -> None:
         raise max(errors, key=lambda error: isinstance(error, WriteOutcomeUnknown))
 
 
+def may_repeat(error: object) -> bool:
+    """Return whether a request was certainly not applied, but may succeed a moment later."""
+    return isinstance(error, CallRefused) or is_overloaded(error)
+
+
 def is_rejection(error: grpc.RpcError) -> bool:
     """Return whether a request was certainly not applied, but may succeed on its own."""
-    return isinstance(error, CallRefused) or is_overloaded(error) or isinstance(_translate(error), TooLarge)
+    return may_repeat(error) or isinstance(_translate(error), TooLarge)
 
 
 def _as_write(operation: rpc.RequestOp) -> tuple[bytes, bytes]:

@@ -12,30 +12,41 @@ from __future__ import annotations
 
 import time
 from collections import deque
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator
 from heapq import heappop, heappush
 from itertools import takewhile
-from typing import NamedTuple
+from typing import NamedTuple, Protocol
 
 import grpc
-from pyetcd.grpc_client.pipelined_calls import PipelinedCalls
+from pyetcd.grpc_client.pipelined_calls import PendingCall
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.client import TXN
 
 from .large_deletions import write_in_one_revision
-from .operations import MAX_BYTES, is_put, operation_key, unchanged_since
-from .ordering_guards import GuardedTxn, PendingTxn, add_guards, make_pending_txn
+from .operations import MAX_BYTES, exists, is_put, operation_key, unchanged_since
+from .ordering_guards import GuardedTxn, PendingTxn, add_guards, expiring_guards, make_pending_txn
 from .origin import History
-from .target_writer import RESPONSE_TIMEOUT_SECONDS, TargetWriter, is_rejection, raise_first_error
+from .target_writer import Guards, TargetWriter, is_rejection, raise_first_error
+from .write_connection import Start
 
 MAX_IN_FLIGHT = 128
 SLICE_SECONDS = 1.0  # After this time, the window drains, so that the engine can save its progress or stop.
 FIRST_GAP, MIN_GAP = 0.001, 0.00005
 ADAPTATION = 0.02
 LOSS_RATIO = 0.4
-LONG_BACKLOG = 32  # Fewer transactions are not worth the setup of a faster connection.
-REUSE_SECONDS = 3.0  # A firewall can drop an idle connection without closing it.
-Start = Callable[[rpc.TxnRequest], grpc.Future]
+
+
+class Order(Protocol):
+    """Keeps consecutive transactions in order. The first ``acknowledged`` of them are known to be applied."""
+
+    transactions: list[PendingTxn]
+
+    def may_send(self, number: int, acknowledged: int) -> bool: ...
+
+    def guards(self, number: int, acknowledged: int) -> Guards: ...
+
+    def is_expected(self, number: int, revision: int) -> bool:
+        """Return whether the guards of later transactions are still valid if this one has got ``revision``."""
 
 
 class Gap:
@@ -51,15 +62,60 @@ class Gap:
         self.seconds += min(ADAPTATION * lost_seconds, self.seconds / 2)
 
 
-class LockstepWriter:
-    """Writes each transaction of the origin as one revision of the destination."""
+class Pipeline:
+    """Sends runs of transactions, and keeps what it has learned about the connection between them."""
 
     def __init__(self, writer: TargetWriter) -> None:
         self._writer = writer
         self._gap = Gap()
         self._term = 0
-        self._calls: PipelinedCalls | None = None
-        self._last_use: tuple[object, float] = None, 0.0  # The endpoint and login of that connection, and the time.
+
+    def write(self, order: Order, deadline: float) -> Iterator[int]:
+        """Grant all leases, write the first transactions, and yield their revisions in the destination."""
+        self._writer.announce([each for txn in order.transactions for each in txn.operations])
+        with self._writer.connection.calls(TXN) as start:
+            window = Window(self._writer, self._gap, order, start)
+            yield from window.run(deadline)
+        if window.term > self._term > 0:  # A follower reorders more of the requests that it forwards.
+            self._writer.cluster.switch_to_leader()
+        self._term = max(self._term, window.term)
+
+
+class RevisionOrder:
+    """Implements ``Order`` in lockstep. ``busy_key`` is a key that was updated recently."""
+
+    def __init__(self, writer: TargetWriter, transactions: list[PendingTxn], busy_key: bytes) -> None:
+        self.transactions = transactions
+        self._writer = writer
+        self._busy_key = busy_key
+        self._upcoming = add_guards(transactions, transactions[0].revision - 1, writer.identity_guards())
+        self._guarded: list[GuardedTxn] = []
+
+    def may_send(self, number: int, acknowledged: int) -> bool:
+        return self._step(number).after < self.transactions[acknowledged].revision
+
+    def guards(self, number: int, acknowledged: int) -> Guards:
+        step = self._step(number)
+        guards = [*(self._writer.identity_guards() if number == acknowledged else step.order), *step.unchanged]
+        following = [txn.operations[0].request_put.key for txn in self.transactions[number + 1 : number + 2]]
+        return guards + expiring_guards(step.txn, [self._busy_key, *following], guards)
+
+    def is_expected(self, number: int, revision: int) -> bool:
+        return revision == self.transactions[number].revision
+
+    def _step(self, number: int) -> GuardedTxn:
+        if number == len(self._guarded):
+            self._guarded.append(next(self._upcoming))
+        return self._guarded[number]
+
+
+class LockstepWriter:
+    """Writes each transaction of the origin as one revision of the destination."""
+
+    def __init__(self, writer: TargetWriter) -> None:
+        self._writer = writer
+        self._pipeline = Pipeline(writer)
+        self._busy_key = b""
 
     def write_some(self, history: History) -> Iterator[tuple[int, int]]:
         """Write the first transactions of ``history``, and yield their revisions in the origin and the destination.
@@ -68,6 +124,8 @@ class LockstepWriter:
         destination cannot apply the transaction as one revision. The errors are those of ``TargetWriter``.
         """
         waiting, deadline = deque(make_pending_txn(*each) for each in history), time.monotonic() + SLICE_SECONDS
+        updated = (kv.key for txn in reversed(waiting) for _, kv in txn.changes if kv.version > 1)
+        self._busy_key = next(updated, self._busy_key)
         while waiting:
             for revision in self._write_next(waiting, deadline):
                 expected = waiting.popleft().revision
@@ -78,39 +136,21 @@ class LockstepWriter:
                 return
 
     def _write_next(self, waiting: deque[PendingTxn], deadline: float) -> Iterator[int]:
-        if small := list(takewhile(lambda txn: txn.is_small, waiting)):
-            self._writer.announce([each for txn in small for each in txn.operations])  # This grants all their leases.
-            endpoint = self._writer.cluster.endpoint
-            window = Window(self._writer, self._gap, small, endpoint, self._starter(endpoint, len(small)))
-            yield from window.run(deadline)
-            if window.term > self._term > 0:  # A follower reorders more of the requests that it forwards.
-                self._writer.cluster.switch_to_leader()
-            self._term = max(self._term, window.term)
-            if window.acknowledged:
-                return
         txn = waiting[0]
-        not_applied = unchanged_since(operation_key(max(txn.operations, key=is_put)), txn.revision - 1)
+        if small := list(takewhile(lambda each: each.fits and each.is_exact, waiting)):
+            yield from self._pipeline.write(RevisionOrder(self._writer, small, self._busy_key), deadline)
+            if not waiting or waiting[0] is not txn:
+                return
+        key = txn.existing or operation_key(max(txn.operations, key=is_put))
+        not_applied = [unchanged_since(key, txn.revision - 1), *exists(txn.existing)]
         if self._writer.ownership.read_revision() >= txn.revision:  # One guard cannot protect all its keys.
             return
-        yield write_in_one_revision(self._writer, txn.operations, [not_applied]) if txn.is_exact else 0
-
-    def _starter(self, endpoint: str, count: int) -> Start:
-        cluster, (last_route, used_at) = self._writer.cluster, self._last_use
-        shared = cluster.request_starter(endpoint, TXN, RESPONSE_TIMEOUT_SECONDS)  # This also verifies the endpoint.
-        if count < LONG_BACKLOG:
-            return shared
-        route, now = self._last_use = (endpoint, cluster.metadata(endpoint)), time.monotonic()
-        if self._calls is not None and (route != last_route or now > used_at + REUSE_SECONDS):
-            self._calls.close()
-        if self._calls is None or not self._calls.accepts_calls():
-            self._calls = cluster.pipelined_calls(endpoint, TXN)
-        start = self._calls.start
-        return lambda request: start(request.SerializeToString(), RESPONSE_TIMEOUT_SECONDS)
+        yield write_in_one_revision(self._writer, txn.operations, not_applied) if txn.is_exact else 0
 
 
 class _Request(NamedTuple):
     number: int
-    future: grpc.Future
+    future: PendingCall
     sent_at: float
     is_due: bool  # Whether all earlier transactions were acknowledged, so that a failure is not a reordering.
 
@@ -118,18 +158,14 @@ class _Request(NamedTuple):
 class Window:
     """Sends consecutive small transactions. ``acknowledged`` counts those that are known to be applied."""
 
-    def __init__(
-        self, writer: TargetWriter, gap: Gap, transactions: Sequence[PendingTxn], endpoint: str, start: Start
-    ) -> None:
+    def __init__(self, writer: TargetWriter, gap: Gap, order: Order, start: Start) -> None:
         self.acknowledged = self.term = 0
         self._writer = writer
         self._gap = gap
-        self._position = transactions[0].revision - 1
-        self._upcoming = add_guards(transactions, self._position, writer.identity_guards())
-        self._guarded: list[GuardedTxn] = []
-        self._endpoint = endpoint
+        self._order = order
+        self._transactions = order.transactions
         self._start = start
-        self._unsent = list(range(len(transactions)))  # A heap.
+        self._unsent = list(range(len(order.transactions)))  # A heap.
         self._in_flight: deque[_Request] = deque()
         self._applied: dict[int, rpc.TxnResponse] = {}
         self._errors: list[grpc.RpcError] = []
@@ -148,10 +184,9 @@ class Window:
                 else:
                     self._send()
                 while (response := self._applied.pop(self.acknowledged, None)) is not None:
-                    txn = self._guarded[self.acknowledged].txn
-                    revision = self._writer.record_response(txn.operations, response)
-                    self.acknowledged, self._position = self.acknowledged + 1, txn.revision
-                    if revision != txn.revision:
+                    revision = self._writer.record_response(self._transactions[self.acknowledged].operations, response)
+                    self.acknowledged += 1
+                    if not self._order.is_expected(self.acknowledged - 1, revision):
                         self._drain()
                         yield revision
                         return
@@ -170,31 +205,27 @@ class Window:
         if self._is_ending or not self._unsent:
             return None
         number = self._unsent[0]
-        if number == len(self._guarded):
-            self._guarded.append(next(self._upcoming))
         if number == self.acknowledged:
             return 0.0
-        step = self._guarded[number]
-        is_full = len(self._in_flight) >= MAX_IN_FLIGHT or self._bytes + step.txn.size > MAX_BYTES
+        is_full = len(self._in_flight) >= MAX_IN_FLIGHT or self._bytes + self._transactions[number].size > MAX_BYTES
         # After a reordering, the transactions in between are still on their way to fail.
-        if is_full or step.after > self._position or number > self._last_number + 1:
+        if is_full or number > self._last_number + 1 or not self._order.may_send(number, self.acknowledged):
             return None
         return max(self._sent_at + self._gap.seconds - time.monotonic(), 0.0)
 
     def _send(self) -> None:
         number = heappop(self._unsent)
-        step, is_due = self._guarded[number], number == self.acknowledged
-        order = self._writer.identity_guards() if is_due else step.order
-        future = self._start(rpc.TxnRequest(compare=[*order, *step.unchanged], success=step.txn.operations))
+        txn, is_due = self._transactions[number], number == self.acknowledged
+        guards = self._order.guards(number, self.acknowledged)
+        future = self._start(rpc.TxnRequest(compare=guards, success=txn.operations), txn.operations)
         self._last_number, self._sent_at = number, time.monotonic()
         self._in_flight.append(_Request(number, future, self._sent_at, is_due))
-        self._bytes += step.txn.size
+        self._bytes += txn.size
 
     def _receive(self) -> None:
         request = self._in_flight.popleft()
-        self._bytes -= self._guarded[request.number].txn.size
+        self._bytes -= self._transactions[request.number].size
         if (error := request.future.exception()) is not None:
-            self._writer.cluster.record_failure(self._endpoint, error)
             self._is_ending = True
             if not is_rejection(error):  # A rejected transaction is sent alone next.
                 self._errors.append(error)
@@ -213,7 +244,7 @@ class Window:
                 self._gap.record_reordering(time.monotonic() - request.sent_at)
 
 
-def _is_done(future: grpc.Future, timeout: float | None) -> bool:
+def _is_done(future: PendingCall, timeout: float | None) -> bool:
     try:
         future.exception(timeout)
     except grpc.FutureTimeoutError:

@@ -19,11 +19,12 @@ from ..compare.diff import format_key
 from ..compare.hashes import equal_hashes
 from ..engine.cluster_relation import ECHO_SECONDS, require_distinct
 from ..engine.destination import Rules
-from ..engine.engine import Engine
-from ..engine.handover import describe_foreign_keys, hand_over, review_switch
+from ..engine.engine import SHARED_FIELDS, Engine
+from ..engine.handover import describe_foreign_keys, hand_over, review_switch, review_unanswered_writes
 from ..engine.new_target import check_same_prefix, examine_target, has_only_sent_writes
 from ..engine.origin import read_key, read_keys
 from ..engine.remote_origin import RemoteOrigin
+from ..engine.silent_members import describe_silent_members
 from ..errors import MigrateError
 from ..source.membership import member_discovery
 from ..state.state_file import StateFile, TargetStateFile
@@ -164,6 +165,8 @@ class Export:
                 raise MigrateError(engine.stall_reason or f"the target has only reached revision {engine.position}")
 
         engine.catch_up(last, check)
+        review_unanswered_writes(engine.destination, lambda: None)  # The last review reports what remains.
+        deadline = time.monotonic() + FINISH_SECONDS
         hand_over(engine, check, may_compact=not self.prefix)
         engine.destination.leases.renew_long_leases()
         self._warnings = []
@@ -180,6 +183,7 @@ class Export:
         except EXPECTED_ERRORS:  # The engine reports the same failure.
             return
         risks += describe_foreign_keys(engine.destination)
+        risks += describe_silent_members(engine.destination.ownership.abandoned)
         for risk in risks if len(risks) > len(self._warnings) else ():
             self.log.warn("export: moving the source's clients to the target is not safe", problem=risk)
         self._warnings = risks
@@ -203,7 +207,7 @@ class Export:
         if engine is not None and (foreign_keys := len(engine.destination.ownership.foreign_keys)):
             result["foreign_keys"] = foreign_keys
         details = engine.status(max(lag.source_revision - engine.position, 0)) if engine else {}
-        result |= {name: details[name] for name in ("lag_trend", "replaced_keys") if name in details}
+        result |= {name: details[name] for name in SHARED_FIELDS if name in details}
         is_renewing = engine is not None and self._origin.is_unreachable and bool(engine.destination.leases.owned)
         if warnings := self._warnings + [STILL_RENEWING] * is_renewing:
             result["warnings"] = warnings
@@ -253,7 +257,7 @@ class Export:
                 problem=str(problem),
             )
             self.target.identity = NoIdentityCheck()
-            self.state_file.save(target=None, position=0, lockstep=False)
+            self.state_file.save(target=None, position=0, lockstep=False, lockstep_end=None)
             source.reset()
             source.adopt_or_verify()
 

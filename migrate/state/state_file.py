@@ -10,6 +10,7 @@ The directory DATA_DIR/migrate/ contains:
 - ``log.jsonl``: the log, if the migration was started on a terminal.
 - ``verify.json``: the result or the progress of the last ``pyetcd migrate verify``.
 - ``sent-writes``: the checksums of the latest writes to another cluster (engine/ownership.py).
+- ``*-in-flight.jsonl`` and ``*-abandoned.json``: the writes without a response (engine/abandoned_writes.py).
 - ``foreign-keys.jsonl``: the keys of other clients, if the state file cannot list all (engine/foreign_key_log.py).
 - ``backlog.db``: the changes that a move has received and not yet written (engine/backlog.py).
 - ``replaced.jsonl``: the values of other clients that replication has overwritten or deleted.

@@ -88,6 +88,14 @@ class DestinationRecord(TypedDict, total=False):
     inherited: int  # The origin's revision when both sides were last handed over. Older keys need no higher revision.
 
 
+class LockstepEnd(TypedDict):
+    """Why the revision numbers have diverged, with the last common revision and the Unix time."""
+
+    reason: str
+    revision: int
+    at: float
+
+
 class StateRecord(TypedDict, total=False):
     """The entries of state.json. Saving None deletes an entry.
 
@@ -132,6 +140,7 @@ class StateRecord(TypedDict, total=False):
     # Replication to the old cluster or to the target of an export
     reverse_at: int | None  # The last revision that the old cluster has received.
     lockstep: bool | None  # Whether both clusters have the same revision numbers.
+    lockstep_end: LockstepEnd | None
     foreign_writes: int | None  # The number of writes that clients sent directly to the old cluster.
     unmended: bool | None  # Whether all keys must be compared before replication continues.
     destination: DestinationRecord | None
@@ -152,6 +161,6 @@ StateKey = Literal[
     "is_etcd", "is_kine", "base", "next_ready", "moved_in", "recopies", "synced_at", "suspended", "claim", "fence",
     "closed", "left_fence", "cutover", "rollback", "reverse_at", "lockstep", "foreign_writes", "unmended", "position",
     "prefix_hex", "target", "source_tls", "destination", "move_to", "seed", "passwords", "target_fence",
-    "target_closed", "routing", "pending_route",
+    "target_closed", "routing", "pending_route", "lockstep_end",
 ]  # fmt: skip
 """The keys of StateRecord, which a type checker cannot derive."""

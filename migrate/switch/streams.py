@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any, Protocol
 
 from ..engine.engine import Engine
-from ..engine.handover import hand_over, require_accepted, review_switch
+from ..engine.handover import hand_over, require_accepted, review_switch, review_unanswered_writes
 from ..engine.leases import RENEWAL_BATCH
 from ..fencing.pause import Pause
 from ..state.states import State
@@ -51,6 +51,7 @@ class EngineStream(Stream):
     def __init__(self, engine: Engine, options: CutoverOptions, *, may_compact: bool) -> None:
         self.engine = engine
         self._is_accepted = options.accept_renumbering
+        self._accepts_unanswered = options.accept_unanswered_writes
         self._may_compact = may_compact
         self._is_stopped = False
 
@@ -76,6 +77,9 @@ class EngineStream(Stream):
 
     def hand_over(self, pause: Pause) -> dict[str, Any]:
         engine, self._is_stopped = self.engine, True
+        engine.stop()
+        if not self._accepts_unanswered:  # A member may have fallen silent since the last review.
+            require_accepted(review_unanswered_writes(engine.destination, pause.check), is_accepted=False)
         leases = hand_over(engine, pause.check, may_compact=self._may_compact)
         review = review_switch(engine.destination, may_compact=self._may_compact)
         require_accepted(review, self._is_accepted)  # A lock may have become contended since the last review.

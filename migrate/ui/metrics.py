@@ -26,6 +26,10 @@ GAUGES: dict[str, tuple[str, Callable[[dict[str, Any]], Any]]] = {
         "Replication lag of the old cluster after the cutover, in revisions.",
         lambda s: s.get("reverse", {}).get("lag_revisions"),
     ),
+    "lockstep": (
+        "1 while both clusters have the same revision numbers.",
+        lambda s: s.get("reverse", s).get("keeps_lockstep"),
+    ),
     "leases": ("Number of leases replicated from the source to the mirror.", lambda s: s.get("leases")),
     "copy_expected_bytes": (
         "Expected size of the initial copy, in bytes.",

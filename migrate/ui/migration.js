@@ -43,7 +43,8 @@ function draw() {
   drawSwitch(status, state, busy);
   drawAction(NAMES);
   drawAbout(status, switched);
-  drawTroubles([status.failure, status.reverse?.last_error]);
+  const {lockstep_warning: warning, lockstep_end: end} = status.reverse ?? status;
+  drawTroubles([status.failure, status.reverse?.last_error, warning, end && `Lockstep has ended: ${end.reason}`]);
 }
 function drawCopy(copy) {
   show('copy', copy);

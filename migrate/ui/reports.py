@@ -107,6 +107,10 @@ def _operation_summary(report: Result) -> str:
     return f"{forced}at revision {report['revision']}, {format_past(report['at'])}{pause}{hashes}"
 
 
+def _lockstep_end(end: Result) -> str:
+    return f"after revision {end['revision']}, {format_past(end['at'])}: {end['reason']}"
+
+
 def _stalls(stalls: list[Result]) -> str:
     return "\n".join(f"{stall_name(each)}, since {format_past(each['since'])}: {each['why']}" for each in stalls)
 
@@ -132,6 +136,8 @@ STATUS: Fields = {
     "lag_trend": ("Lag trend", str),
     "synced_at": ("Last in sync", format_past),
     "lockstep": ("Same revisions", lambda same: "yes" if same else "no"),
+    "lockstep_warning": ("Warning", str),
+    "lockstep_end": ("Lockstep ended", _lockstep_end),
     "leases": ("Leases", _number),
     "foreign_keys": ("Keys of other clients", _number),
     "replaced_keys": ("Values in replaced.jsonl", _number),
@@ -152,7 +158,10 @@ STATUS: Fields = {
 
 
 def format_status(status: Result, *, terminal: bool) -> str:
-    fields = dict(STATUS)
+    fields, reverse = dict(STATUS), status.get("reverse", {})
+    status = status | {name: reverse[name] for name in ("lockstep_warning", "lockstep_end") if name in reverse}
+    if terminal and "keeps_lockstep" in status:
+        status["lockstep"] = status["keeps_lockstep"]
     if "target" in status:
         fields["state"] = "State", partial(_state, target="the target")
         fields["reverse"] = "Replication", partial(_reverse, target="the target", if_diverged="")

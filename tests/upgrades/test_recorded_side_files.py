@@ -2,11 +2,15 @@
 
 from unittest.mock import Mock
 
+from pyetcd.migrate.engine.abandoned_writes import AbandonedWrites
 from pyetcd.migrate.engine.foreign_key_log import ForeignKeyLog
+from pyetcd.migrate.runner.status import recorded_status
 from pyetcd.migrate.state.state_file import StateFile
 from pyetcd.migrate.switch.options import CutoverOptions
 from pyetcd.migrate.switch.routing import Router
+from pyetcd.migrate.ui.reports import format_status
 
+from pyetcd.pb.kv_pb2 import KeyValue
 from pyetcd.server.datadir.membership_repair import lost_voters, read_former_members
 from pyetcd.server.datadir.origin import UNCONFIRMED, DirectoryOrigin, import_status, read_origin
 from tests.upgrades.record import RECORDED
@@ -34,3 +38,11 @@ def test_recorded_directories_keep_their_origin_and_their_repair():
 def test_recorded_switch_with_a_proxy_is_reused_by_the_next_switch():
     options = Router(StateFile(SAMPLE.with_name("proxy")), Mock()).with_saved_commands(CutoverOptions())
     assert (options.proxy, options.proxy_hosts, options.route_command) == ("/var/lib/etcd-proxy", "node1,node2", "")
+
+
+def test_recorded_move_keeps_its_abandoned_writes_and_the_end_of_its_lockstep():
+    sample = SAMPLE.with_name("late-writes")
+    abandoned = AbandonedWrites(sample / "migrate", "target")
+    assert {each.member for each in abandoned.unanswered} == {0x1A, 0x2B}
+    assert all(abandoned.explains([KeyValue(key=key, value=b"1", create_revision=9)]) for key in (b"a", b"b"))
+    assert "after revision 7" in format_status(recorded_status(sample), terminal=True)

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any
 
-from ...engine.handover import review_switch, settle
+from ...engine.handover import review_switch, review_unanswered_writes, settle
 from ...errors import MigrateError
 from ...fencing.fence_removal import ActiveFence
 from ...fencing.fences import RESPONSE_TIMEOUT_SECONDS, make_fence
@@ -111,10 +111,14 @@ class MirrorTarget:
             )
         reverse = replication.reverse
         if switch == "rollback" and state is State.REVERSING and reverse is not None and not reverse.stall_reason:
+            unanswered = review_unanswered_writes(reverse.destination, self._lock.raise_if_shutting_down)
             settle(reverse, self._lock.raise_if_shutting_down)
             review = review_switch(reverse.destination, may_compact=True)
             warnings = [*review.notices(options.accept_renumbering), *_check_tokens(replication)]
-            return Inspection(review.blockers(options.accept_renumbering), warnings)
+            return Inspection(
+                unanswered.blockers(options.accept_unanswered_writes) + review.blockers(options.accept_renumbering),
+                unanswered.notices(options.accept_unanswered_writes) + warnings,
+            )
         return Inspection([], [])
 
     def switch_parts(self, options: CutoverOptions) -> tuple[Side, Side, Stream]:

@@ -187,6 +187,7 @@ class ToMember(Stream):
         if not self._source.is_kine:
             leases = sorted(self._expiries, key=self._expiries.__getitem__)
             record |= {"reverse_at": last, "lockstep": True, "destination": {"written": last, "leases": leases}}
+            record["lockstep_end"] = None
         return State.REVERSING, record
 
     def reverse(self) -> None:

@@ -16,6 +16,7 @@ from pyetcd.remote_cluster.recent_errors import ErrorTracker, describe_error
 from ...background_task_names import MOVE
 from ...engine.destination import TO_OLD_CLUSTER, Rules
 from ...engine.engine import Engine
+from ...engine.lag_growth import LONG_BURST_SECONDS
 from ...engine.new_target import has_only_sent_writes
 from ...engine.remote_origin import RemoteOrigin
 from ...errors import MigrateError
@@ -123,7 +124,9 @@ class Link:
         if self.primary is self.target:
             rules = replace(TO_OLD_CLUSTER, position_key="position")
         may_loop = self.engine is not None and bool(self.engine.loop or self.engine.destination.leases.only_probes)
-        rules = replace(rules, prefix=self.options.prefix, probes_at_start=is_resumed or may_loop)
+        rules = replace(
+            rules, prefix=self.options.prefix, probes_at_start=is_resumed or may_loop, burst_seconds=LONG_BURST_SECONDS
+        )
         engine = Engine(self.open_origin(), self.standby.client, rules, self.state_file, self.errors)
         engine.destination.progress = self.progress
         engine.start()

@@ -14,8 +14,8 @@ from pyetcd.remote_cluster.supervised_thread import SupervisedThread
 
 from ...background_task_names import FINISH_OPERATION, HEALTH_CHECK, IDENTIFIERS, UNFENCE
 from ...compare.diff import format_key
-from ...engine.engine import Engine
-from ...engine.handover import hand_over, review_switch, settle
+from ...engine.engine import SHARED_FIELDS, Engine
+from ...engine.handover import hand_over, review_switch, review_unanswered_writes, settle
 from ...errors import MigrateError
 from ...runner.coordinator import FENCE_SECONDS, SHUTDOWN_SECONDS, STARTUP_SECONDS, CutoverCoordinator
 from ...source.membership import DISCOVERY_SECONDS, address_of, member_discovery, save_membership
@@ -113,6 +113,8 @@ class Move:
         warnings = list(self.state_file.get("warnings", ()))
         if passed:
             compacts = may_compact(self._link, CutoverOptions())
+            unanswered = review_unanswered_writes(engine.destination, self._link.lock.raise_if_shutting_down)
+            warnings += unanswered.notices(is_accepted=True)
             hand_over(engine, self._link.lock.raise_if_shutting_down, may_compact=compacts)
             engine.destination.leases.renew_long_leases()
             warnings += review_switch(engine.destination, may_compact=compacts).notices(is_accepted=True)
@@ -210,4 +212,4 @@ class Move:
         yield "synced_at", time.time() - lag.seconds
         yield "lockstep", engine.status(behind)["lockstep"]
         yield "foreign_keys", len(engine.destination.ownership.foreign_keys) or None
-        yield from ((name, engine.status(behind).get(name)) for name in ("lag_trend", "replaced_keys"))
+        yield from ((name, engine.status(behind).get(name)) for name in SHARED_FIELDS)

@@ -9,8 +9,11 @@ from typing import Any
 from pyetcd.remote_cluster.client import RETRY_SECONDS
 from pyetcd.remote_cluster.recent_errors import EXPECTED_ERRORS
 
+from ...engine.abandoned_writes import AbandonedWrites
 from ...engine.leases import renew_leases
+from ...engine.silent_members import describe_silent_members
 from ...errors import MigrateError
+from ...formatting import capitalize_first
 from ...state.state_file import StateFile
 from ...state.states import PRIMARY_STATES, State
 from ...switch.lost_source import source_condition
@@ -114,5 +117,8 @@ def _report(state_file: StateFile, link: Link | None) -> dict[str, Any]:
     ]
     if state_file.get("unmended"):
         warnings.append("A comparison of all keys had not finished, so some keys of the target may be older")
+    engine = link.engine if link else None
+    abandoned = engine.destination.ownership.abandoned if engine else AbandonedWrites(state_file.state_dir, "target")
+    warnings += map(capitalize_first, describe_silent_members(abandoned))
     report = {"forced": True, "revision": revision, "source_revision": seen}
     return {**report, "warnings": warnings, "old_cluster": OLD_CLUSTER}

@@ -8,7 +8,7 @@ from pyetcd.remote_cluster.errors import WrongCluster
 from pyetcd.remote_cluster.leases import lease_ids
 from pyetcd.remote_cluster.recent_errors import EXPECTED_ERRORS
 
-from ...engine.handover import describe_foreign_keys, review_switch, settle
+from ...engine.handover import describe_foreign_keys, review_switch, review_unanswered_writes, settle
 from ...fencing.fences import make_fence
 from ...formatting import capitalize_first
 from ...preflight.facts import ClusterFacts
@@ -81,6 +81,9 @@ class RemoteTarget:
         facts = ClusterFacts(link.source.client), ClusterFacts(link.target.client)
         findings = run_checks(move_context(switch, link.options, *facts, options.fence, options.allow_shared_fence))
         blockers, warnings = ([each.text for each in findings if each.level == level] for level in (BLOCKER, WARNING))
+        unanswered = review_unanswered_writes(engine.destination, link.lock.raise_if_shutting_down)
+        blockers += unanswered.blockers(options.accept_unanswered_writes)
+        warnings += unanswered.notices(options.accept_unanswered_writes)
         settle(engine, link.lock.raise_if_shutting_down)
         try:
             link.check_standby_endpoints()

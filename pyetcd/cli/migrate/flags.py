@@ -15,6 +15,8 @@ CONSENTS = {
     "clients that log in as root. Their writes can be lost, and their locks can get a second holder.",
     "accept-renumbering": "Continue even if the other cluster's revision numbers can break a guarantee, for example "
     "for a client that waits for a lock. Without this option, the command names the risks and fails.",
+    "accept-unanswered-writes": "Continue even if an unreachable member of the next primary has not answered "
+    "replicated writes. If they arrive later, they can bring back deleted keys.",
     "accept-auth-differences": "Continue even if a remote target has other users, roles, passwords or authentication "
     "settings than the source.",
     "allow-shared-fence": "In a move with --prefix, allow a fence that also blocks the cluster's other users.",
@@ -289,7 +291,12 @@ def _add_rollback(group: CommandParser) -> None:
     _routing_flags(parser)
     _pause_and_lag_flags(parser, "rollback", "the new pyetcd member")
     _consent_flags(
-        parser, "accept-unfenced-clients", "accept-renumbering", "allow-shared-fence", "allow-shared-compaction"
+        parser,
+        "accept-unfenced-clients",
+        "accept-renumbering",
+        "accept-unanswered-writes",
+        "allow-shared-fence",
+        "allow-shared-compaction",
     )
     add = parser.add_argument
     add("--fence", choices=FENCES, help="How to block writes to a remote target (default: as in the cutover).")

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Callable, Sequence
-from typing import Any
+from collections.abc import Sequence
+from contextlib import nullcontext
 from unittest.mock import Mock
 
 import grpc
@@ -46,6 +46,8 @@ class Future:
         return self.error
 
     def result(self):
+        if self.exception():
+            raise self.error
         return self.body
 
 
@@ -53,25 +55,16 @@ class Cluster:
     """A fake cluster that reorders requests unless ``order`` is None. ``held`` maps keys to mod revisions."""
 
     identity, endpoint = NoIdentityCheck(), "fake"
-    metadata = record_failure = pause_for_retry = staticmethod(lambda *_: True)
+    pause_for_retry = staticmethod(lambda *_: True)
 
     def __init__(self, order=None, errors=()):
         self.held, self.pending, self.order, self.errors = {}, [], order, dict(errors)
         self.revision, self.calls, self.most_in_flight = 1, 0, 0
 
-    def request_starter(self, *_):
-        def start(request):
-            self.pending.append(Future(self, request))
-            self.most_in_flight = max(self.most_in_flight, len(self.pending))
-            return self.pending[-1]
-
-        return start
-
-    def pipelined_calls(self, *_):
-        return Mock(start=lambda body, _: self.request_starter()(rpc.TxnRequest.FromString(body)))
-
-    def call_once(self, _: str, request: Any, decode: Callable[[bytes], Any], timeout: float) -> Any:
-        return decode(self.txn(request))
+    def start(self, request, _):
+        self.pending.append(Future(self, request))
+        self.most_in_flight = max(self.most_in_flight, len(self.pending))
+        return self.pending[-1]
 
     def txn(self, request: rpc.TxnRequest) -> bytes:
         self.calls += 1
@@ -86,6 +79,8 @@ class Cluster:
 
     def holds(self, guard: rpc.Compare) -> bool:
         actual = self.held.get(guard.key, 0)
+        if guard.target == guard.VERSION:
+            return actual > 0
         return actual < guard.mod_revision if guard.result == guard.LESS else actual == guard.mod_revision
 
     def apply(self, operations: Sequence[rpc.RequestOp]) -> bool:
@@ -101,7 +96,9 @@ class Cluster:
 
 def write_all(cluster, history, leases=None):
     ownership = Mock(revision=0, read_revision=lambda: cluster.revision)
-    writer = LockstepWriter(TargetWriter(cluster, leases or Mock(), ownership))
+    target = TargetWriter(cluster, leases or Mock(), ownership)
+    target.connection = Mock(calls=lambda _: nullcontext(cluster.start))
+    writer = LockstepWriter(target)
     while history:
         for pair in writer.write_some(history):
             yield pair

@@ -64,6 +64,9 @@ class MemberOrigin:
     def retain(self, after: int) -> None:
         """Do nothing, because the member's clients decide how much history it keeps."""
 
+    def backlog_usage(self) -> float:
+        return 0.0
+
     def compact_revision(self) -> int:
         return self._member.compact_revision
 

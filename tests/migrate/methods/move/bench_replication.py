@@ -74,16 +74,23 @@ def running(*command):
             process.kill()
 
 
-def backlog_rate(process, origin, destination, load):
+def queue_backlog(process, origin, destination, load):
     """Pause the tool while the origin takes a backlog, so that the load does not compete with it for the CPU."""
     client, there = ClusterClient([origin.endpoint]), Client(destination.endpoint)
     ready = Client(origin.endpoint).put(b"/ready", b"")
     assert until(lambda: there.revision() >= ready)
+    time.sleep(1)
+    ready = there.revision()
     process.send_signal(signal.SIGSTOP)
     client.call_many(TXN, [rpc.TxnRequest(success=[each]) for each in load(client)], bytes)
     process.send_signal(signal.SIGCONT)
     assert until(lambda: there.revision() > ready)
-    first, last, began = there.revision(), client.revision(), time.monotonic()
+    return time.monotonic()
+
+
+def backlog_rate(process, origin, destination, load):
+    began, there = queue_backlog(process, origin, destination, load), Client(destination.endpoint)
+    first, last = there.revision(), Client(origin.endpoint).revision()
     while (reached := there.revision()) < last and time.monotonic() < began + SECONDS:
         time.sleep(0.1)
     return (reached - first) / (time.monotonic() - began)
@@ -106,7 +113,15 @@ def compare(milliseconds, folder):
 
 
 def other_load(load, folder):
-    return f"{lockstep_rate(folder, 30, load):.0f} transactions/s at 30 ms"
+    with clusters(folder / "renumbered", 30) as (source, leader, front), Move(source, front, folder / "other") as move:
+        Client(leader.endpoint).put(b"/ready", b"")
+        assert until(lambda: not move.status()["keeps_lockstep"])
+        began = queue_backlog(move.process, source, leader, load)
+        first, last = move.status()["revision"], Client(source.endpoint).revision()
+        while (reached := move.status()["revision"]) < last and time.monotonic() < began + SECONDS:
+            time.sleep(0.1)
+        renumbered = (reached - first) / (time.monotonic() - began)
+    return f"{lockstep_rate(folder, 30, load):.0f} transactions/s at 30 ms, and {renumbered:.0f} out of lockstep"
 
 
 def reverse(folder):
@@ -149,6 +164,27 @@ def sustained(folder, seconds=120):
     )
 
 
+def burst(folder, seconds=60):
+    own = lockstep_rate(folder / "rate", 30, puts)
+    with clusters(folder, 30) as (source, _, front), Move(source, front, folder / "move") as move:
+        load = "put", f"--rate={2 * own:.0f}", f"--total={2 * own * seconds:.0f}", "--key-space-size=5000"
+        command = require_tool("benchmark"), f"--endpoints={source.endpoint}", "--clients=50", *load, "--val-size=1000"
+        began = time.monotonic()
+        subprocess.run(command, capture_output=True, check=True)
+        ended, peak = time.monotonic(), move.status()
+        while move.status()["lag_revisions"]:
+            time.sleep(1)
+        spent = time.monotonic() - ended
+        move.send("verify")
+        reports = move.send("cutover"), move.send("rollback")
+        assert peak["lockstep_warning"] and all(each["lockstep"] for each in reports), move.log_text(0)
+        assert move.send("verify")["hash"]["equal"]
+    return (
+        f"{2 * own * seconds / (ended - began):.0f} writes/s for {ended - began:.0f} s at 30 ms, with a limit of "
+        f"{own:.0f}; it caught up on {peak['lag_revisions']} revisions in {spent:.0f} s, and switched twice in lockstep"
+    )
+
+
 PARTS = {
     **{f"{each}ms": partial(compare, each) for each in (0, 5, 30)},
     "kubernetes": partial(other_load, kubernetes_mix),
@@ -156,6 +192,7 @@ PARTS = {
     "reverse": reverse,
     "memory": memory,
     "sustained": sustained,
+    "burst": burst,
 }
 
 if __name__ == "__main__":
