@@ -13,6 +13,7 @@ from typing import Any, NamedTuple
 
 DESTINATION = "pyetcd.migrate.engine.destination:Destination"
 LEASES = "pyetcd.migrate.engine.leases:LeaseReplicator"
+LONG_BACKLOG = 16
 
 
 class Mutation(NamedTuple):
@@ -54,8 +55,10 @@ def _merge_everything(_: Any, history: Any) -> list[Any]:
     return [(history[-1][0], [change for _, changes in history for change in changes])]
 
 
-def _merge_without_deletions(original: Any, history: Any) -> list[Any]:
-    return [(revision, [each for each in changes if not each[0]]) for revision, changes in original(history)]
+def _merge_without_deletions(original: Any, writer: Any, history: Any, needs_floor: bool) -> Any:
+    if len(history) > LONG_BACKLOG:
+        history = [(revision, [each for each in changes if not each[0]] or changes) for revision, changes in history]
+    return original(writer, history, needs_floor)
 
 
 def _always(*_: Any) -> bool:
@@ -106,14 +109,14 @@ MUTATIONS = {
         "pyetcd.migrate.engine.engine:Engine", "catch_up", _skip, lambda plan: plan.method == "export"
     ),
     "merging-loses-lock-order": Mutation(
-        "pyetcd.migrate.engine.destination",
+        "pyetcd.migrate.engine.renumbered_writer",
         "merge_transactions",
         _merge_everything,
         lambda plan: plan.scenario.startswith("renumbered") and "contend_during_stall" in plan.steps,
     ),
     "merging-loses-deletions": Mutation(
-        "pyetcd.migrate.engine.destination",
-        "merge_transactions",
+        "pyetcd.migrate.engine.renumbered_writer:RenumberedWriter",
+        "_merge",
         _merge_without_deletions,
         lambda plan: plan.scenario.startswith("renumbered") and "burst_with_deletions" in plan.steps,
     ),
@@ -125,6 +128,18 @@ MUTATIONS = {
         "is_foreign",
         _always,
         lambda plan: plan.restores_target and "long_outage" in plan.steps,
+    ),
+    "late-write-counts-as-foreign": Mutation(
+        "pyetcd.migrate.engine.abandoned_writes:AbandonedWrites",
+        "explains",
+        _skip,
+        lambda plan: "late_request" in plan.steps,
+    ),
+    "switch-ignores-unanswered-writes": Mutation(
+        "pyetcd.migrate.engine.silent_members",
+        "_responds_or_has_exited",
+        _always,
+        lambda plan: any(step.endswith("with_late_request") for step in plan.steps),
     ),
 }
 
