@@ -6,7 +6,7 @@ The history includes deleted keys. It also includes revisions that are already c
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator
 from typing import NamedTuple
 
 from pyetcd.pb.backup_pb2 import ArchiveBlock
@@ -75,6 +75,16 @@ class HistoryReader:
                     return found
         return None
 
+    def changes_to(self, keys: Container[bytes], segment: Segment) -> Iterator[KeyChange]:
+        """Yield the changes to any of ``keys`` in one segment, oldest first."""
+        file, first, last = segment
+        index = read_index(self._archive, file)
+        entries = zip(index.keys(), index.revisions, strict=True) if index else ()
+        revisions = [revision for key, revision in entries if key in keys and first <= revision <= last]
+        for change in self._read_file(file, index, revisions, KeySelector()):
+            if change.kv.key in keys and first <= change.revision <= last:
+                yield change
+
     def _in_time_range(self, query: HistoryQuery) -> list[Segment]:
         """Return the parts of the archive that can contain changes from the query's time range, oldest first.
 
@@ -106,18 +116,21 @@ class HistoryReader:
     def _read(self, segment: Segment, query: HistoryQuery) -> Iterator[KeyChange]:
         file, index = segment.file, read_index(self._archive, segment.file)
         revisions = _matching_revisions(index, segment, query) if index else []
-        if index and not revisions:
-            return
-        if isinstance(file, BaseSnapshot):
-            changes = self._read_snapshot(file)
-        elif index:
-            changes = self._read_blocks(file, index.read_blocks(self._archive, revisions), query.keys)
-        else:
-            changes = self._read_blocks(file, (block for _, block in self._archive.read_blocks(file)), query.keys)
-        for change in changes:
+        for change in self._read_file(file, index, revisions, query.keys):
             is_selected = query.keys.matches(change.kv.key) and (change.is_delete or not query.only_deletions)
             if is_selected and segment.first <= change.revision <= segment.last:
                 yield change
+
+    def _read_file(
+        self, file: BaseSnapshot | ChangeFile, index: KeyIndex | None, revisions: list[int], keys: KeySelector
+    ) -> Iterable[KeyChange]:
+        if index and not revisions:
+            return ()
+        if isinstance(file, BaseSnapshot):
+            return self._read_snapshot(file)
+        if index:
+            return self._read_blocks(file, index.read_blocks(self._archive, revisions), keys)
+        return self._read_blocks(file, (block for _, block in self._archive.read_blocks(file)), keys)
 
     def _read_snapshot(self, base: BaseSnapshot) -> Iterator[KeyChange]:
         with self._archive.open_snapshot(base) as path:

@@ -63,6 +63,17 @@ def decode_object(value: bytes, *, keep_unknown: bool = False) -> DecodedObject:
     return DecodedObject({"apiVersion": version, "kind": kind, **fields}, decoder.unknown)
 
 
+def has_deletion_timestamp(value: bytes) -> bool:
+    """Return whether a protobuf object has ``metadata.deletionTimestamp``, without decoding its other fields."""
+    data = value.removeprefix(MAGIC)
+    try:
+        for number in (2, 1, 9):  # The object in the envelope, its metadata, and the timestamp.
+            data = dict(_wire_fields(data))[number]
+    except (DecodeError, TypeError, LookupError):
+        return False
+    return bool(data)
+
+
 @cache
 def _schemas() -> dict[str, Any]:
     schemas: dict[str, Any] = json.loads(files(__package__).joinpath("schemas.json").read_bytes())

@@ -9,16 +9,19 @@ import shlex
 import sys
 from base64 import b64encode
 from collections import OrderedDict
+from collections.abc import Iterator
 
 from pyetcd.backup.archive import Archive, with_archive
-from pyetcd.backup.errors import CorruptArchive
+from pyetcd.backup.errors import BackupError, CorruptArchive
 from pyetcd.backup.gaps import Gap, GapKind, find_gaps
 from pyetcd.backup.key_history import FOREVER, HistoryQuery, HistoryReader, KeyChange
 from pyetcd.backup.key_index import KeySelector
+from pyetcd.backup.kubernetes.deletion_start import DeletionStarts
 from pyetcd.backup.time_format import format_time, format_utc_time, now
 from pyetcd.backup.time_parser import parse_time
 from pyetcd.backup.value_format import HIDDEN, diff_values, format_key, format_value, is_secret, truncate_lines
 from pyetcd.cli.backup.open_archive import open_storage
+from pyetcd.pb.kv_pb2 import KeyValue
 from pyetcd.server.datadir.state_at_revision import key_rows
 
 NOT_FOUND = 1
@@ -27,6 +30,7 @@ MAX_LINES = 200
 CACHE_BYTES = 16 << 20
 """The memory limit for cached previous values. A change whose previous value was evicted is shown without a diff."""
 ENTRY_BYTES = 200
+DELETIONS_PER_SEARCH = 20_000
 
 
 def show_history(args: argparse.Namespace) -> int:
@@ -71,6 +75,38 @@ def _describe_no_match(args: argparse.Namespace, query: HistoryQuery) -> str:
     return f"key {key} not found {place}. To include all keys that begin with this text, add --prefix"
 
 
+def _in_batches(deletions: Iterator[KeyChange]) -> Iterator[list[KeyChange]]:
+    """Yield batches of deletions from one timeline each. The deletions before an unreadable file are included."""
+    batch: list[KeyChange] = []
+    try:
+        for each in deletions:
+            if batch and (len(batch) == DELETIONS_PER_SEARCH or each.timeline != batch[0].timeline):
+                yield batch
+                batch = []
+            batch.append(each._replace(kv=KeyValue(key=each.kv.key)))  # The original keeps its block in memory.
+    except (BackupError, OSError):
+        if batch:
+            yield batch
+        raise
+    if batch:
+        yield batch
+
+
+def _with_suggestions(deletions: Iterator[KeyChange], archive: Archive) -> Iterator[tuple[KeyChange, str]]:
+    """Yield each deletion with the end of its line, which has the options that recover the key or object."""
+    for batch in _in_batches(deletions):
+        timeline, last_seen = batch[0].timeline, [(each.kv.key, each.revision - 1) for each in batch]
+        try:
+            revisions = DeletionStarts(archive, key_rows, timeline).revisions_before(last_seen)
+        except CorruptArchive as error:  # The file can be outside the requested time range.
+            print(f"Warning: the suggested revisions ignore Kubernetes finalizers, because {error}.", file=sys.stderr)
+            revisions = [revision for _, revision in last_seen]
+        option = f" --timeline {timeline}" if archive.catalog.newest_timeline > 1 else ""
+        for each, revision in zip(batch, revisions, strict=True):
+            note = "" if revision else "  (the object was already being deleted in every archived revision)"
+            yield each, f"  (before: --revision {revision or each.revision - 1}{option}){note}"
+
+
 class _Printer:
     """Prints archived changes as they are read.
 
@@ -90,11 +126,12 @@ class _Printer:
     def print_changes(self, archive: Archive) -> None:
         """Print the changes that match the query and have not been printed yet. Then report gaps in the archive."""
         reader, resume_at, skipped = HistoryReader(archive, key_rows), self.last or (0, 0), self._printed_of_last
-        for change in reader.changes(self._query):
+        changes, suggests = reader.changes(self._query), self._args.deleted and not self._args.json
+        for change, suggestion in _with_suggestions(changes, archive) if suggests else ((each, "") for each in changes):
             position = change.timeline, change.revision
             if position < resume_at or (position == resume_at and (skipped := skipped - 1) >= 0):
                 continue
-            print(self._as_json(change) if self._args.json else self._as_text(change, archive, reader))
+            print(self._as_json(change) if self._args.json else self._as_text(change, archive, reader) + suggestion)
             self.last, self._printed_of_last = position, self._printed_of_last + 1 if position == self.last else 1
         self._report_gaps(find_gaps(archive.catalog))
 
@@ -123,9 +160,6 @@ class _Printer:
         timestamp = format_time(change.timestamp) if change.timestamp else undated
         what = "deleted" if change.is_delete else f"version {kv.version}"
         header = f"{timestamp:<25}revision {change.revision:<9} {format_key(kv.key)}  {what}"
-        if self._args.deleted:
-            option = f" --timeline {change.timeline}" if catalog.newest_timeline > 1 else ""
-            return f"{header}  (before: --revision {change.revision - 1}{option})"
         previous = self._swap_previous(change)
         if change.is_delete:
             return header
