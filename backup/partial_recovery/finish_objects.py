@@ -1,4 +1,4 @@
-"""Restore what cannot be sent when an object is created: its owner references, its status and its field managers."""
+"""Restore what cannot be sent when an object is created: its owner references and its field managers."""
 
 from __future__ import annotations
 
@@ -7,9 +7,10 @@ from http import HTTPStatus
 
 from ..kubernetes.protobuf_objects import Object
 from .kubernetes_api import APIRequestRejected, KubernetesAPI, ObjectID
-from .kubernetes_manifests import UNFINISHED, Selected, is_recovered, marker_of, uid_labels, with_generation
+from .kubernetes_manifests import UNFINISHED, Selected, is_recovered, marker_of, uid_labels
 from .object_selection import ArchivedObject
-from .workload_state import has_running_deployment, restore_workload_status
+from .object_status import has_lasting_status
+from .workload_state import has_running_deployment
 
 
 def owner_id(archived: ArchivedObject, reference: Object) -> ObjectID:
@@ -31,13 +32,6 @@ def finish_object(api: KubernetesAPI, archived: ArchivedObject, selected: Select
         if has_running_deployment(api, archived, selected):
             return  # The Deployment has applied its revisionHistoryLimit.
         raise APIRequestRejected(HTTPStatus.NOT_FOUND, "another client deleted the object during the recovery")
-    if marker_of(current) == archived.uid:
-        current = restore_workload_status(api, archived, current)
-    # Kubernetes recomputes the rest of the status of built-in kinds. An overwritten object keeps its status.
-    restores_status = archived.is_custom and marker_of(current) == archived.uid and archived.fields.get("status")
-    if restores_status and api.has_status_subresource(archived.id):
-        old, new = (fields["metadata"].get("generation", 1) for fields in (archived.fields, current))
-        current = api.patch(archived.id, {"status": with_generation(archived.fields["status"], old, new)}, "status")
 
     present = current["metadata"].get("ownerReferences") or []
     kept = [each for each in present if owners.get(each["uid"], each)["uid"] == each["uid"]]
@@ -51,7 +45,7 @@ def finish_object(api: KubernetesAPI, archived: ArchivedObject, selected: Select
 
     metadata = current["metadata"]
     managers = archived.fields["metadata"].get("managedFields") or []
-    if not restores_status:
+    if not (has_lasting_status(archived) and marker_of(current) == archived.uid):
         managers = [each for each in managers if each.get("subresource") != "status"]
         managers += [each for each in metadata.get("managedFields", ()) if each.get("subresource") == "status"]
     text = json.dumps(managers or [{}])  # An empty list would mean "no change".

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from ..kubernetes.key_layout import CLAIMS
 from .claim_users import mounted_claims
+from .finished_jobs import is_finished_job
 from .kubernetes_api import ObjectID
 from .kubernetes_manifests import CLAIM, POLICIES, WORKLOADS, group_kind
-from .object_selection import CLAIMS, ArchivedObject
+from .object_selection import ArchivedObject
 
 
 class HeldWorkloads:
@@ -37,7 +39,7 @@ class HeldWorkloads:
 
     def reason(self, archived: ArchivedObject) -> str:
         """Return why an object must not be created, or ""."""
-        if group_kind(archived) in WORKLOADS and (policy := self._policies.get(archived.id.namespace)):
+        if _starts_pods(archived) and (policy := self._policies.get(archived.id.namespace)):
             return (
                 f"the workload was not started, because {policy} is missing; fix that failure and run the command "
                 f"again, or pass --kind {archived.id.kind} to recover the workload alone"
@@ -59,8 +61,12 @@ class HeldWorkloads:
         )
 
     def _unusable_claim(self, archived: ArchivedObject) -> str:
-        if self._claims and (group_kind(archived) in WORKLOADS or archived.is_custom):
+        if self._claims and (_starts_pods(archived) or archived.is_custom):
             for name in mounted_claims(archived.fields):
                 if (archived.id.namespace, name) in self._claims:
                     return name
         return self._claims_of_owners.get(archived.uid, "") if archived.is_custom else ""
+
+
+def _starts_pods(archived: ArchivedObject) -> bool:
+    return group_kind(archived) in WORKLOADS and not is_finished_job(archived)

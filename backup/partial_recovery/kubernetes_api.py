@@ -23,6 +23,7 @@ TIMEOUT_SECONDS = 60.0
 ATTEMPTS = 5
 CONFLICT_ATTEMPTS = 20
 MAX_REQUEST_BYTES = 3 << 20
+FIELD_MANAGER = "pyetcd-backup-recover"
 
 T = TypeVar("T")
 
@@ -137,6 +138,11 @@ class KubernetesAPI:
         """Apply the JSON merge patch ``changes`` and return the updated object. A value of None deletes a field."""
         return self._request("PATCH", self._path(object_id) + (subresource and f"/{subresource}"), changes)
 
+    def patch_status(self, current: Object, status: Object) -> Object:
+        """Patch an object's status. The request fails with a conflict if the object has changed since ``current``."""
+        condition = {"resourceVersion": current["metadata"]["resourceVersion"]}
+        return self.patch(ObjectID.of(current), {"metadata": condition, "status": status}, "status")
+
     def has_status_subresource(self, object_id: ObjectID) -> bool:
         name = self._resource(object_id)["name"]
         return any(each["name"] == f"{name}/status" for each in self._resources[object_id.api_version])
@@ -215,7 +221,7 @@ class KubernetesAPI:
         headers = {
             "Accept": "application/json",
             "Content-Type": "application/merge-patch+json" if method == "PATCH" else "application/json",
-            "User-Agent": "pyetcd-backup-recover",
+            "User-Agent": FIELD_MANAGER,
         }
         if self._access.token and self._url.scheme == "https":
             headers["Authorization"] = f"Bearer {self._access.token}"

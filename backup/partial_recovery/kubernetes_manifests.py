@@ -10,6 +10,7 @@ from copy import deepcopy
 from typing import Any
 
 from ..kubernetes.protobuf_objects import Object
+from .finished_jobs import is_finished_job
 from .kubernetes_api import ObjectID
 from .object_selection import ArchivedObject
 
@@ -72,6 +73,17 @@ def is_recovered(object_id: ObjectID, selected: Selected) -> bool:
     return archived is not None and not skip_reason(archived, selected)
 
 
+def custom_owners(archived: ArchivedObject, selected: Selected) -> list[ArchivedObject]:
+    """Return the custom resources that own an object and are recovered with it."""
+    owners = []
+    for reference in archived.owners:
+        for namespace in {archived.id.namespace, ""}:
+            owner = selected.get(ObjectID(reference["apiVersion"], reference["kind"], namespace, reference["name"]).key)
+            if owner and owner.is_custom and owner.uid == reference["uid"] and not skip_reason(owner, selected):
+                owners.append(owner)
+    return owners
+
+
 def group_kind(archived: ArchivedObject) -> tuple[str, str]:
     return archived.id.group, archived.id.kind
 
@@ -111,11 +123,7 @@ def skip_reason(archived: ArchivedObject, selected: Selected) -> str:
         return "the object was already being deleted at the selected point in time"
     if kind == ("", "Pod") and status.get("phase") in ("Succeeded", "Failed"):
         return "the Pod had finished, and would run again if it were recovered"
-    if kind == ("batch", "Job") and any(
-        each.get("type") in ("Complete", "Failed", "SuccessCriteriaMet", "FailureTarget")
-        and each.get("status") == "True"
-        for each in status.get("conditions", ())
-    ):
+    if is_finished_job(archived) and not custom_owners(archived, selected):
         return "the Job had finished, and would run again if it were recovered"
     if kind == ("coordination.k8s.io", "Lease"):
         return "a Kubernetes Lease does not need recovery, because its holder re-creates the Lease automatically"

@@ -8,6 +8,7 @@ from dataclasses import replace
 from typing import Any
 
 from ..kubernetes.protobuf_objects import Object
+from .finished_jobs import CHANGED_FIELDS, is_finished_job
 from .kubernetes_manifests import CLAIM, SERVICE, UNFINISHED, group_kind, to_manifest
 from .object_selection import ArchivedObject
 from .service_addresses import REPLACED, keep_assigned_addresses
@@ -41,6 +42,8 @@ def find_changes(archived: ArchivedObject, current: Object, *, with_status: bool
         ignored.append(("spec", "volumeName"))  # VolumeBinding compares this field, which cannot be reverted.
         if "storageClassName" not in old["spec"]:  # Kubernetes or the recovery assigns the class later.
             ignored.append(("spec", "storageClassName"))
+    elif is_finished_job(archived):
+        ignored += [("spec", name) for name in CHANGED_FIELDS]
     elif kind == ("", "Pod"):
         ignored.append(("spec", "nodeName"))
     elif kind == ("rbac.authorization.k8s.io", "ClusterRole") and "aggregationRule" in old:

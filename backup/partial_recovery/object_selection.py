@@ -15,21 +15,13 @@ from typing import NamedTuple
 
 from ..errors import BackupError
 from ..kubernetes.encryption import EncryptionKeys, decrypt
+from ..kubernetes.key_layout import CLAIMS, DEFINITIONS, IGNORED, NAMESPACES, SYSTEM_NAMESPACE, VOLUMES
 from ..kubernetes.object_format import is_object
 from ..kubernetes.protobuf_objects import MAGIC, Object, decode_object
 from ..value_format import format_key
 from .claim_users import generated_claims, mounted_claims
 from .kind_names import Aliases, aliases_of, names_kind
 from .kubernetes_api import ObjectID
-
-SYSTEM_NAMESPACE = b"/namespaces/kube-system"
-"""Every cluster has this key, so it reveals the API server's --etcd-prefix."""
-DEFINITIONS = b"/apiextensions.k8s.io/customresourcedefinitions/"
-VOLUMES = b"/persistentvolumes/"
-CLAIMS = b"/persistentvolumeclaims/"
-NAMESPACES = b"/namespaces/"
-IGNORED = (b"/events/", b"/masterleases/", b"/peerserverleases/", b"/ranges/")
-"""Events and the API server's internal records are never recovered."""
 
 
 class ObjectQuery(NamedTuple):
@@ -70,6 +62,7 @@ class ArchivedObject:
         is_custom: Whether a CustomResourceDefinition defines the object's kind.
         is_prerequisite: Whether the object is recovered only because other objects need it.
         has_conversion_webhook: Whether the versions of the object's kind can have different fields.
+        is_named: Whether the user selected the object by its name.
     """
 
     fields: Object
@@ -77,6 +70,7 @@ class ArchivedObject:
     is_custom: bool = False
     is_prerequisite: bool = False
     has_conversion_webhook: bool = False
+    is_named: bool = False
 
     @cached_property
     def id(self) -> ObjectID:
@@ -151,6 +145,13 @@ class ObjectSelector:
                     needed += (claim, *self._prerequisites(claim))
         return list({each.id: each for each in (*needed, *selected)}.values())
 
+    @property
+    def etcd_prefix(self) -> bytes:
+        return self._prefix
+
+    def key_of(self, selected: ArchivedObject) -> bytes:
+        return self._prefix + next(path for path, each in self._decoded.items() if each.id == selected.id)
+
     def _matching(self, query: ObjectQuery, aliases: Aliases) -> list[ArchivedObject]:
         kinds = [kind for group, kind in aliases if names_kind(query.kind, group, kind, aliases)]
         stems = tuple(each.lower().partition(".")[0][:-1] for each in kinds or query.kind.split(","))
@@ -165,6 +166,7 @@ class ObjectSelector:
             if each is None or query.namespace not in ("", each.id.namespace):
                 continue
             if names_kind(query.kind, each.id.group, each.id.kind, aliases):
+                each.is_named = bool(query.name)
                 found.append(each)
         if query.name and len(found) > len({each.id.kind for each in found}):
             raise BackupError(

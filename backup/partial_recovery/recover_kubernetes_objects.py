@@ -4,8 +4,8 @@ An object's ``ownerReferences`` identify its owners by UID, and a re-created own
 created with its archived references, the garbage collector would find no owner and would delete the object. The
 recovery therefore has two passes:
 
-1. Create the objects without owner references.
-2. Add the owner references with the new UIDs, and restore the field managers and the status of custom resources.
+1. Create the objects without owner references, and write the status of each object directly after its creation.
+2. Add the owner references with the new UIDs, and restore the field managers.
 
 An object that still needs the second pass has the label ``pyetcd/recovering-uid``. If the recovery is interrupted, the
 next run recognizes the object by that label and completes the second pass.
@@ -24,6 +24,7 @@ from pyetcd.launch.polling import poll
 from ..errors import BackupError
 from ..kubernetes.protobuf_objects import Object
 from .finish_objects import find_owner, finish_object, owner_id
+from .finished_jobs import AS_FINISHED, PREVIEW, TTL, create_finished_job, is_finished_job
 from .held_workloads import HeldWorkloads
 from .kubernetes_api import APIRequestRejected, KubernetesAPI, ObjectID, retry_conflicts
 from .kubernetes_manifests import (
@@ -35,6 +36,7 @@ from .kubernetes_manifests import (
     UNFINISHED,
     VOLUME,
     WORKLOADS,
+    custom_owners,
     group_kind,
     in_creation_order,
     is_recovered,
@@ -44,6 +46,7 @@ from .kubernetes_manifests import (
 )
 from .object_comparison import Changes, find_changes, revert
 from .object_selection import ArchivedObject
+from .object_status import has_lasting_status, restore_status
 from .orphans import find_orphans
 from .overwrite_object import overwrite_object
 from .results import RecoveryAction as Action
@@ -59,10 +62,22 @@ NEW_KIND_SECONDS = 60.0
 QUOTA_SECONDS = 15.0
 
 
+class AlreadyTerminating(BackupError):
+    """A named object or a required namespace was already being deleted at the selected revision."""
+
+    def __init__(self, archived: ArchivedObject) -> None:
+        name = f"namespace {archived.id.name}" if group_kind(archived) == NAMESPACE else archived.id
+        super().__init__(f"{name} was already being deleted at the selected time")
+        self.archived = archived
+
+
 class ObjectRecovery:
     """Re-creates Kubernetes objects from a backup archive through the Kubernetes API server.
 
     An existing object is changed only if ``overwrite`` is true. No object is ever deleted.
+
+    Attributes:
+        operator_kinds: The kinds, as KIND.GROUP, whose operators could see an incomplete object. ``run`` fills the set.
     """
 
     def __init__(
@@ -87,6 +102,8 @@ class ObjectRecovery:
         self._quota_deadline = 0.0
         self._new_kinds: set[tuple[str, str]] = set()
         self._new_namespaces: set[str] = set()
+        self._rejected_statuses: dict[ObjectID, Object] = {}
+        self.operator_kinds: set[str] = set()
 
     def run(self) -> Iterator[RecoveryOutcome]:
         """Re-create the objects, and yield the outcome for each object.
@@ -96,7 +113,12 @@ class ObjectRecovery:
         - The API server is unreachable or rejects the credentials.
         - A required namespace is being deleted, either in the running cluster or in the archived data. This is checked
           before anything is changed.
+        - A named object was being deleted in the archived data. This is also checked before anything is changed.
         """
+        for archived in self._objects:
+            is_required = archived.is_named or group_kind(archived) == NAMESPACE
+            if is_required and archived.fields["metadata"].get("deletionTimestamp"):
+                raise AlreadyTerminating(archived)
         self._check_namespaces()
         self._orphans = find_orphans(self._api, self._selected)
         for orphan in self._orphans:
@@ -126,6 +148,9 @@ class ObjectRecovery:
     def _finish(self, archived: ArchivedObject) -> Iterator[RecoveryOutcome]:
         try:
             if not self._dry_run:
+                created = self._rejected_statuses.pop(archived.id, None)
+                if created and (note := restore_status(self._api, archived, created)) not in ("", AS_FINISHED):
+                    raise APIRequestRejected(HTTPStatus.CONFLICT, note)
                 if self._overwrite and archived.owners:
                     # Until the owner was reverted too, its controller could copy a change to the object again.
                     retry_conflicts(partial(self._recover, archived))
@@ -163,11 +188,6 @@ class ObjectRecovery:
         for archived in self._objects:
             if archived.id[:2] != ("v1", "Namespace"):
                 continue
-            if deleted := archived.fields["metadata"].get("deletionTimestamp"):
-                raise BackupError(
-                    f"namespace {archived.id.name} was already being deleted at the selected time. Choose a time "
-                    f"before {deleted}"
-                )
             try:
                 current = self._api.get(archived.id)
             except APIRequestRejected:
@@ -248,18 +268,36 @@ class ObjectRecovery:
             notes.append(f"the recovered object omits the ownerReferences to these deleted owners: {lost}")
         notes.append(_describe_unknown_fields(archived))
         # A user who may only create objects could never remove the label UNFINISHED.
-        needs_second_pass = archived.owners or (archived.is_custom and archived.fields.get("status"))
+        needs_second_pass = archived.owners or has_lasting_status(archived)
         is_marked = bool(self._dry_run or needs_second_pass or self._api.may_modify(archived.id))
         if not is_marked:
             notes.append("the field managers were not restored, because the user may not update the object")
         if not self._dry_run:
             if kind in WORKLOADS or archived.is_custom:
                 notes += self._wait_for_quotas()
-            notes += self._write(self._api.create, _marked(manifest, archived.uid) if is_marked else manifest)
+            create = partial(create_finished_job, self._api) if is_finished_job(archived) else self._api.create
+            created = self._write(create, _marked(manifest, archived.uid) if is_marked else manifest, notes)
+            notes.append(self._restore_status(archived, created))
+        elif is_finished_job(archived):
+            notes.append(PREVIEW)
+        if is_finished_job(archived) and TTL in manifest["spec"]:
+            notes.append(f"the recovered Job omits {TTL}, so that its operator finds it")
         self._note_created(archived, is_marked=is_marked)
         return Action.CREATE, "; ".join(filter(None, notes))
 
+    def _restore_status(self, archived: ArchivedObject, created: Object) -> str:
+        try:
+            return "" if self._dry_run else restore_status(self._api, archived, created)
+        except APIRequestRejected:
+            # A webhook may require the object's owner, so the second pass tries again and reports a failure.
+            self._rejected_statuses[archived.id] = created
+            return ""
+
     def _note_created(self, archived: ArchivedObject, *, is_marked: bool = True) -> None:
+        exposed = custom_owners(archived, self._selected)
+        if archived.is_custom and has_lasting_status(archived):
+            exposed.append(archived)
+        self.operator_kinds.update(f"{each.id.kind}.{each.id.group}" for each in exposed)
         if is_marked:
             self._unfinished.append(archived)
         if group_kind(archived) == CRD:
@@ -284,13 +322,11 @@ class ObjectRecovery:
             f"{each} is not enforced yet, so check kube-controller-manager" for each in quotas if not is_enforced(each)
         ]
 
-    def _write(self, send: Callable[[Object], Object], manifest: Object) -> list[str]:
-        """Create or replace an object. Return a note for each address of a Service that had to be replaced."""
-        notes: list[str] = []
+    def _write(self, send: Callable[[Object], Object], manifest: Object, notes: list[str]) -> Object:
+        """Create or replace an object. Add to ``notes`` each address of a Service that had to be replaced."""
         while True:
             try:
-                send(manifest)
-                return notes
+                return send(manifest)
             except APIRequestRejected as error:
                 if "status unknown for quota" in str(error):
                     self._quota_deadline = self._quota_deadline or time.monotonic() + NEW_KIND_SECONDS
@@ -320,6 +356,10 @@ class ObjectRecovery:
         marker, is_generated = marker_of(current), self._is_generated(archived)
         changes = {} if archived.is_prerequisite else self._find_changes(archived, current)
         paths = ", ".join(".".join(path) for path in list(changes)[:10]) + (" and more" if len(changes) > 10 else "")
+        if is_finished_job(archived) and any(path[0] == "spec" for path in changes):
+            if marker != archived.uid:
+                return Action.SKIP, "the Job had finished, and a Job with another spec now has its name"
+            changes = {}  # Admission changed the Pod template, which is immutable and is never used.
         is_written = changes and (is_generated or self._overwrite)
         notes = [paths and f"the object differed in {paths}", _describe_unknown_fields(archived)]
         if is_written and any(path[0] == "spec" for path in changes) and (held := self._held.claim_reason(archived)):
@@ -328,7 +368,7 @@ class ObjectRecovery:
             marker = archived.uid if is_generated or marker == archived.uid else OVERWRITTEN
             send = partial(overwrite_object, self._api, current, dry_run=self._dry_run)
             try:
-                notes += self._write(send, _marked(revert(current, changes), marker))
+                current = self._write(send, _marked(revert(current, changes), marker), notes)
             except APIRequestRejected as error:
                 # A preview also works for a read-only user, and with webhooks that reject dry runs.
                 if not self._dry_run or error.status in (HTTPStatus.UNPROCESSABLE_ENTITY, HTTPStatus.CONFLICT):
@@ -337,7 +377,8 @@ class ObjectRecovery:
             return Action.CREATE, ""
         if marker == archived.uid:
             self._note_created(archived)
-            return Action.CREATE, "" if is_generated else "an earlier, interrupted recovery already created the object"
+            earlier = "" if is_generated else "an earlier, interrupted recovery already created the object"
+            return Action.CREATE, "; ".join(filter(None, (earlier, self._restore_status(archived, current))))
         if is_written or (marker == OVERWRITTEN and not changes):
             self._unfinished.append(archived)
             return Action.OVERWRITE, "; ".join(filter(None, notes))
@@ -354,7 +395,9 @@ class ObjectRecovery:
         return namespace in self._new_namespaces and archived.id.key == ("", "ServiceAccount", namespace, "default")
 
     def _find_changes(self, archived: ArchivedObject, current: Object) -> Changes:
-        compare = partial(find_changes, with_status=not self._api.has_status_subresource(archived.id))
+        # If this recovery created the object, any other status is newer.
+        with_status = not self._api.has_status_subresource(archived.id) and marker_of(current) != archived.uid
+        compare = partial(find_changes, with_status=with_status)
         if changes := compare(archived, current):
             # The API server adds defaults when it reads an object. A dry run adds them to the archived values too.
             try:

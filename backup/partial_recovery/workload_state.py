@@ -43,23 +43,23 @@ def needs_old_revision(api: KubernetesAPI, pod: ArchivedObject, selected: Select
     return api.get(owner.id) is None if current is None else marker_of(current) == pod.uid
 
 
-def restore_workload_status(api: KubernetesAPI, archived: ArchivedObject, current: Object) -> Object:
-    """Restore a new CronJob's active Jobs or a new StatefulSet's current revision. Return the updated object."""
+def restore_workload_status(api: KubernetesAPI, archived: ArchivedObject, current: Object) -> None:
+    """Restore a new CronJob's active Jobs or a new StatefulSet's current revision."""
     status = archived.fields.get("status") or {}
     try:
         if group_kind(archived) == CRON_JOB and status.get("active"):
-            current = api.patch(archived.id, {"status": {"active": _existing_jobs(api, status["active"])}}, "status")
+            jobs = (*_existing_jobs(api, status["active"]), *current.get("status", {}).get("active", ()))
+            api.patch_status(current, {"active": list({each["uid"]: each for each in jobs}.values())})
         elif group_kind(archived) == STATEFUL_SET and _held_back_pods(archived):
             for _ in range(STATUS_ATTEMPTS):
                 if current.get("status", {}).get("currentRevision") == status["currentRevision"]:
                     break
-                api.patch(archived.id, {"status": {"currentRevision": status["currentRevision"]}}, "status")
+                api.patch_status(current, {"currentRevision": status["currentRevision"]})
                 time.sleep(STATUS_SECONDS)  # A controller pass that began earlier overwrites the status.
                 current = api.get(archived.id) or current
     except APIRequestRejected as error:
         if error.status != HTTPStatus.FORBIDDEN:  # The built-in admin role may not write a status.
             raise
-    return current
 
 
 def _existing_jobs(api: KubernetesAPI, references: list[Object]) -> list[Object]:

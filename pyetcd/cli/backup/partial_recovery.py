@@ -8,6 +8,7 @@ import os
 from collections import Counter
 from collections.abc import Callable, Iterable
 from contextlib import closing
+from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
@@ -15,21 +16,22 @@ import grpc
 
 from pyetcd.backup.archive import Archive, with_archive
 from pyetcd.backup.errors import BackupError
+from pyetcd.backup.kubernetes.deletion_start import DeletionStarts
 from pyetcd.backup.kubernetes.encryption import read_encryption_keys
 from pyetcd.backup.partial_recovery.kubeconfig import read_kubeconfig
 from pyetcd.backup.partial_recovery.kubernetes_api import APIRequestRejected, KubernetesAPI
-from pyetcd.backup.partial_recovery.object_selection import ObjectQuery, ObjectSelector
+from pyetcd.backup.partial_recovery.object_selection import ArchivedObject, ObjectQuery, ObjectSelector
 from pyetcd.backup.partial_recovery.recover_keys import KeyRecovery
-from pyetcd.backup.partial_recovery.recover_kubernetes_objects import ObjectRecovery
+from pyetcd.backup.partial_recovery.recover_kubernetes_objects import AlreadyTerminating, ObjectRecovery
 from pyetcd.backup.partial_recovery.results import RecoveryAction, RecoveryOutcome
 from pyetcd.backup.value_format import escape_unprintable, format_key
 from pyetcd.cli.backup.open_archive import open_storage
-from pyetcd.cli.backup.restore_point import ProgressLine, open_requested, to_server_state
+from pyetcd.cli.backup.restore_point import ProgressLine, open_requested, to_server_state, warn
 from pyetcd.pb.kv_pb2 import KeyValue
 from pyetcd.remote_cluster.client import ClusterClient, error_message
 from pyetcd.remote_cluster.connection_flags import access_from_args, split_endpoints
 from pyetcd.remote_cluster.endpoint_selection import connect
-from pyetcd.server.datadir.state_at_revision import PUT_BYTES
+from pyetcd.server.datadir.state_at_revision import PUT_BYTES, key_rows
 from pyetcd.state.lease.lease import from_record
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.key_value_codec import key_of_body
@@ -50,6 +52,7 @@ class ArchivedKeys(NamedTuple):
     revision: int
     keys: list[KeyValue]
     lease_ttls: dict[int, int]
+    timeline: int
 
 
 def recover(args: argparse.Namespace) -> int:
@@ -114,10 +117,31 @@ def _recover_objects(args: argparse.Namespace) -> int:
             "of a deletion, run 'pyetcd backup history --deleted'"
         )
 
+    def suggest_revision(terminating: ArchivedObject, archive: Archive) -> str:
+        required = [each for each in objects if each.is_named or each is terminating]
+        starts = DeletionStarts(archive, key_rows, found.timeline, selector.etcd_prefix, encryption_keys)
+        if revision := min(starts.revisions_before([(selector.key_of(each), found.revision) for each in required])):
+            option = f" --timeline {found.timeline}" if archive.catalog.newest_timeline > 1 else ""
+            return f"To recover the state from before the deletion began, use --revision {revision}{option}"
+        return (
+            f"Choose a time before {terminating.fields['metadata']['deletionTimestamp']} in an older archive or "
+            "timeline, because this timeline has no earlier state of the object"
+        )
+
     def outcomes(api: KubernetesAPI) -> Iterable[RecoveryOutcome]:
-        yield from ObjectRecovery(
+        recovery = ObjectRecovery(
             api, objects, overwrite=args.overwrite, dry_run=args.dry_run, unreadable=selector.unreadable
-        ).run()
+        )
+        try:
+            yield from recovery.run()
+        except AlreadyTerminating as error:
+            advice = with_archive(open_storage(args), partial(suggest_revision, error.archived))
+            raise BackupError(f"{error}. Nothing was changed. {advice}") from None
+        if args.dry_run and recovery.operator_kinds:
+            warn(
+                f"stop the operators of these kinds during the recovery: {', '.join(sorted(recovery.operator_kinds))}. "
+                "A running operator can see an object without its status or its dependents, and repeat finished work"
+            )
         for key, reason in (selector.unreadable | selector.unchecked).items():
             yield RecoveryOutcome(RecoveryAction.SKIP, key, reason)
 
@@ -143,7 +167,9 @@ def _read_keys(args: argparse.Namespace, is_selected: Callable[[bytes], bool]) -
                     latest[key] = body
             leases = (from_record(record, 0) for _, record in state.rows(Bucket.LEASE))
             keys = [KeyValue.FromString(latest.pop(key)) for key in sorted(latest)]
-            return ArchivedKeys(state.revision, keys, {lease.id: lease.ttl for lease in leases})
+            return ArchivedKeys(
+                state.revision, keys, {lease.id: lease.ttl for lease in leases}, restore_point.plan.base.timeline
+            )
 
     return with_archive(open_storage(args), read)
 

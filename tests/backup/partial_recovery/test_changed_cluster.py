@@ -1,13 +1,14 @@
 """Recovery of objects that admission, controllers or users have changed, through a real API server."""
 
 import json
-from contextlib import closing
-from itertools import count
+from contextlib import closing, suppress
+from itertools import count, pairwise
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 from pyetcd.backup.partial_recovery.kubeconfig import read_kubeconfig
-from pyetcd.backup.partial_recovery.kubernetes_api import KubernetesAPI, ObjectID
+from pyetcd.backup.partial_recovery.kubernetes_api import APIRequestRejected, KubernetesAPI, ObjectID
 from pyetcd.backup.partial_recovery.object_selection import ObjectQuery, ObjectSelector
 from pyetcd.backup.partial_recovery.recover_kubernetes_objects import ObjectRecovery
 
@@ -375,3 +376,123 @@ def test_stopped_custom_resource_is_not_reverted_if_the_claim_of_its_pod_fails(n
 
 def test_selected_custom_resource_gets_the_claim_of_its_pod(namespace, database):
     assert namespace.recover("database", overwrite=True).get("PersistentVolumeClaim") == "create"
+
+
+def owned_by(namespace, owner):
+    uid = namespace.api.get(owner)["metadata"]["uid"]
+    return {"ownerReferences": [{"apiVersion": owner.api_version, "kind": owner.kind, "name": owner.name, "uid": uid}]}
+
+
+def archive_finished_job(namespace, conditions=("SuccessCriteriaMet", "Complete"), **status):
+    """Back up a Database that owns a finished Job, whose TTL has expired since. Neither exists in the cluster."""
+    database, then = namespace.create("example.com/v1", "Database"), "2020-01-01T00:00:00Z"
+    metadata = {"name": "a", "namespace": namespace.name, **owned_by(namespace, database)}
+    job = {"apiVersion": "batch/v1", "kind": "Job", "metadata": metadata, "spec": JOB | {"ttlSecondsAfterFinished": 60}}
+    job = namespace.api.create(job, dry_run=True)
+    conditions = [{"type": each, "status": "True", "lastTransitionTime": then} for each in conditions]
+    job["status"] = {"startTime": then, "conditions": conditions, **status}
+    namespace.back_up()
+    namespace.stored[f"/registry/jobs/{namespace.name}/a".encode()] = json.dumps(job).encode()
+    namespace.api._request("DELETE", namespace.api._path(database))
+    return ObjectID.of(job)
+
+
+@pytest.mark.parametrize(
+    ("conditions", "status", "result"),
+    [
+        (["SuccessCriteriaMet", "Complete"], {"succeeded": 1}, "Complete"),
+        (["SuccessCriteriaMet"], {"uncountedTerminatedPods": {"succeeded": ["uid"]}}, "Complete"),
+        (["Failed"], {"failed": 7}, "Failed"),
+        (["FailureTarget"], {"active": 1, "ready": 1, "terminating": 1}, "Failed"),
+    ],
+)
+def test_finished_job_of_a_custom_resource_is_recovered_as_finished(namespace, conditions, status, result):
+    job = archive_finished_job(namespace, conditions, **status)
+    assert not namespace.recover("job")
+    assert namespace.recover() == {"Database": "create", "Job": "create"}
+    found = namespace.api.get(job)
+    assert result in [each["type"] for each in found["status"]["conditions"]]
+    assert found["spec"]["managedBy"] and not found["spec"]["suspend"] and found["metadata"]["ownerReferences"]
+    assert not namespace.recover(overwrite=True)
+    assert not namespace.images()
+
+
+@pytest.mark.parametrize("obstacle", ["managedBy is dropped", "managedBy is refused", "status is refused"])
+def test_job_that_cannot_be_recovered_as_finished_is_suspended(namespace, monkeypatch, capsys, obstacle):
+    job, exchange = archive_finished_job(namespace), namespace.api._exchange
+
+    def restricted(method, path, body):
+        if obstacle == "status is refused":
+            is_refused = path.endswith("/status")
+        else:
+            is_refused = (body or {}).get("spec", {}).pop("managedBy", None) and obstacle == "managedBy is refused"
+        return (403, b"") if is_refused else exchange(method, path, body)
+
+    monkeypatch.setattr(namespace.api, "_exchange", restricted)
+    assert namespace.recover() == {"Database": "create", "Job": "create"}
+    assert "recovered suspended" in capsys.readouterr().out and namespace.api.get(job)["spec"]["suspend"]
+    assert not namespace.recover(overwrite=True)
+    assert not namespace.images()
+
+
+def test_job_that_replaced_a_finished_job_is_not_overwritten(namespace):
+    archive_finished_job(namespace)
+    namespace.create("batch/v1", "Job", spec=JOB | {"backoffLimit": 1})
+    assert namespace.recover(overwrite=True) == {"Database": "create"}
+
+
+def test_job_gets_its_status_when_an_interrupted_recovery_is_repeated(namespace):
+    job = archive_finished_job(namespace)
+    with patch.object(namespace.api, "patch", side_effect=InterruptedError), pytest.raises(InterruptedError):
+        namespace.recover()
+    assert namespace.recover() == {"Database": "create", "Job": "create"}
+    assert namespace.api.get(job)["status"]["completionTime"] and not namespace.images()
+
+
+def archive_owned_status(namespace):
+    owner = namespace.create("v1", "ConfigMap")
+    database = namespace.create("example.com/v1", "Database", metadata=owned_by(namespace, owner))
+    namespace.api.patch(database, {"status": {"phase": "Done"}}, "status")
+    namespace.back_up()
+    namespace.api._request("DELETE", namespace.api._path(database))
+    return database
+
+
+def test_status_of_an_owned_resource_is_the_next_request_after_its_creation(namespace):
+    database = archive_owned_status(namespace)
+    with patch.object(namespace.api, "_exchange", wraps=namespace.api._exchange) as exchange:
+        namespace.recover()
+    following = [after.args[:2] for before, after in pairwise(exchange.mock_calls) if before.args[0] == "POST"]
+    assert following == [("PATCH", f"{namespace.api._path(database)}/status")]
+
+
+@pytest.mark.parametrize("is_interrupted", [False, True])
+@pytest.mark.parametrize(
+    ("change", "subresource", "phase"),
+    [({"status": {"phase": "Started"}}, "/status", "Started"), ({"metadata": LABELS}, "", "Done")],
+)
+def test_archived_status_is_written_unless_an_operator_wrote_a_status_first(
+    namespace, capsys, change, subresource, phase, is_interrupted
+):
+    database, api, create = archive_owned_status(namespace), namespace.api, namespace.api.create
+
+    def create_and_reconcile(fields):
+        created = create(fields)
+        api._request("PATCH", f"{api._path(database)}{subresource}?fieldManager=operator", change)
+        if is_interrupted:
+            raise InterruptedError
+        return created
+
+    with patch.object(api, "create", create_and_reconcile), suppress(InterruptedError):
+        namespace.recover()
+    assert "fail" not in namespace.recover().values()
+    assert api.get(database)["status"] == {"phase": phase}
+    assert ("newer status from operator" in capsys.readouterr().out) == (phase == "Started")
+
+
+def test_rejected_status_fails_the_object_until_a_later_run_writes_it(namespace):
+    database = archive_owned_status(namespace)
+    with patch.object(namespace.api, "patch", side_effect=APIRequestRejected(403, "forbidden")):
+        assert namespace.recover() == {"Database": "fail"}
+    assert namespace.recover() == {"Database": "create"}
+    assert namespace.api.get(database)["status"] == {"phase": "Done"}

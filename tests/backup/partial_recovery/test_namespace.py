@@ -149,6 +149,7 @@ def test_deleted_namespace_and_custom_resource_definition_are_recovered_with_one
     assert refused.returncode == 1 and "pass --encryption-provider-config" in refused.stderr
     planned = cluster.recover(revision, "--namespace=shop", cluster.encryption, "--dry-run")
     assert planned.returncode == 0, planned.stdout + planned.stderr
+    assert "stop the operators of these kinds during the recovery: Database.example.com." in planned.stderr
     assert cluster.api.get(NAMESPACE) is None and cluster.api.get(VOLUME)["status"]["phase"] == "Released"
     done = cluster.recover(revision, "--namespace=shop", cluster.encryption)
     assert done.returncode == 0, done.stdout + done.stderr

@@ -1,0 +1,134 @@
+"""``history --deleted`` and ``recover`` suggest a revision from before a Kubernetes deletion began."""
+
+import json
+import re
+from unittest.mock import Mock
+
+import pytest
+from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+from pyetcd.backup.archive import Archive
+from pyetcd.backup.key_index import build_index, index_name
+from pyetcd.backup.kubernetes.deletion_start import DeletionStarts
+
+from pyetcd.cli.backup import partial_recovery
+from pyetcd.cli.main import main
+from pyetcd.server.datadir.state_at_revision import key_rows
+from tests.backup.partial_recovery.stored_objects import as_protobuf, message
+from tests.backup.recorded import Recording, Source
+
+KEY, SHOP = b"/registry/configmaps/shop/a", b"/registry/namespaces/shop"
+CUSTOM = b"/registry/example.com/runs/shop/a"
+DEFINITION = b"/registry/apiextensions.k8s.io/customresourcedefinitions/runs.example.com"
+
+
+def stored(kind, *metadata):
+    """Return an object without and with a deletionTimestamp."""
+    return [as_protobuf("v1", kind, (1, message(*metadata, *more))) for more in ((), [(9, message((1, 1000)))])]
+
+
+LIVE, ENDING = stored("ConfigMap", (1, "a"), (3, "shop"))
+LIVE_SHOP, ENDING_SHOP = stored("Namespace", (1, "shop"))
+LIVE_JSON, ENDING_JSON = (
+    json.dumps({"apiVersion": "v1", "kind": "Run", "metadata": {}, section: {"deletionTimestamp": "1"}}).encode()
+    for section in ("spec", "metadata")
+)
+
+
+@pytest.fixture
+def archive(tmp_path):
+    return tmp_path / "archive"
+
+
+def record(archive, writes, initial=()):
+    """Write an archive in which the first of ``writes`` has revision 3."""
+    source = Source()
+    source.write([(b"/registry/namespaces/kube-system", b""), (SHOP, LIVE_SHOP), *initial])
+    recording = Recording(source, archive)
+    for each in writes:
+        recording.second(each)
+    return recording
+
+
+def suggestions(archive, capsys):
+    assert main(["backup", "history", str(archive), "--deleted"]) == 0
+    return [int(each) for each in re.findall(r"before: --revision (\d+)", capsys.readouterr().out)]
+
+
+HISTORIES = {
+    "no finalizer": ([(KEY, LIVE), (b"other", b""), (KEY, None)], [4]),
+    "two finalizers": ([(KEY, LIVE), (b"other", b""), (KEY, ENDING), (KEY, ENDING), (KEY, None)], [4]),
+    "deleted twice": ([(KEY, LIVE), (KEY, ENDING), (KEY, None)] * 2, [3, 6]),
+    "custom resource": ([(CUSTOM, LIVE_JSON), (CUSTOM, ENDING_JSON), (CUSTOM, None)], [3]),
+    "with its namespace": ([(KEY, LIVE), (SHOP, ENDING_SHOP), (KEY, None), (SHOP, None)], [3, 3]),
+    "before its namespace": ([(KEY, LIVE), (KEY, ENDING), (SHOP, ENDING_SHOP), (KEY, None)], [3]),
+    "with its definition": ([(DEFINITION, b""), (CUSTOM, LIVE_JSON), (DEFINITION, ENDING_JSON), (CUSTOM, None)], [4]),
+    "other etcd prefix": ([(b"/b/pods/n/a", LIVE), (b"/b/pods/n/a", ENDING), (b"/b/pods/n/a", None)], [3]),
+    "not Kubernetes": ([(b"/app/a", LIVE_JSON), (b"/app/a", ENDING_JSON), (b"/app/a", None)], [4]),
+}
+
+
+@pytest.mark.parametrize("is_indexed", [False, True])
+@pytest.mark.parametrize(("writes", "expected"), HISTORIES.values(), ids=HISTORIES)
+def test_history_suggests_the_last_revision_before_a_deletion_began(archive, capsys, writes, expected, is_indexed):
+    opened = Archive(record(archive, writes, [(b"/b/namespaces/kube-system", b"")]).storage)
+    for file in (*opened.catalog.bases, *opened.catalog.runs[0]) if is_indexed else ():
+        (archive / index_name(file)).write_bytes(build_index(opened, file, key_rows).data)
+    assert suggestions(archive, capsys) == expected
+
+
+def test_deletion_that_began_before_a_compacted_snapshot_is_found_in_older_files(archive, capsys):
+    recording = record(archive, [(KEY, LIVE), (KEY, ENDING), (KEY, ENDING)])
+    recording.compacted = 5
+    recording.base()
+    recording.second((KEY, None))
+    assert suggestions(archive, capsys) == [3]
+
+
+def test_deletion_that_began_in_a_gap_gets_the_revision_before_the_gap(archive, capsys):
+    recording = record(archive, [(KEY, LIVE)])
+    for value in (LIVE, ENDING, ENDING):
+        recording.source.write([(KEY, value)])
+    recording.lose(6)
+    recording.second((KEY, None))
+    assert suggestions(archive, capsys) == [3]
+
+
+def test_history_says_if_a_deletion_began_before_the_archive(archive, capsys):
+    record(archive, [(KEY, None)], [(KEY, ENDING)])
+    assert main(["backup", "history", str(archive), "--deleted"]) == 0
+    assert "already being deleted in every archived revision" in capsys.readouterr().out
+
+
+def test_corrupt_snapshot_before_the_time_range_causes_only_a_warning(archive, capsys):
+    record(archive, [(KEY, LIVE), (KEY, None)])
+    next(archive.glob("base_*")).write_bytes(b"unreadable")
+    assert main(["backup", "history", str(archive), "--deleted", "--since=2027-01-15T08:00:02Z"]) == 0
+    output = capsys.readouterr()
+    assert "--revision 3" in output.out and "ignore Kubernetes finalizers" in output.err
+
+
+def test_deletion_of_an_encrypted_object_is_found_with_its_encryption_key(archive):
+    prefix, secret, nonce = b"k8s:enc:aesgcm:v1:a:", bytes(32), bytes(12)
+    writes = [(KEY, prefix + nonce + AESGCM(secret).encrypt(nonce, value, KEY)) for value in (LIVE, ENDING)]
+    starts = DeletionStarts(Archive(record(archive, writes).storage), key_rows, 1, None, [(prefix, secret)])
+    assert starts.revisions_before([(KEY, 4)]) == [3]
+
+
+@pytest.mark.parametrize(
+    ("options", "status", "text"),
+    [
+        ("--revision=4 --kind=configmap/a", 1, "use --revision 3"),
+        ("--revision=5 --kind=configmap --name=a", 1, "use --revision 3"),
+        ("--revision=5", 1, "use --revision 4"),
+        ("--revision=4 --kind=configmap", 0, "1 skipped"),
+        ("--revision=4", 0, "1 skipped"),
+        ("--revision=3 --kind=configmap/a", 0, "2 created"),
+    ],
+)
+def test_recovery_fails_only_if_a_named_object_was_being_deleted(archive, capsys, monkeypatch, options, status, text):
+    record(archive, [(KEY, LIVE), (KEY, ENDING), (SHOP, ENDING_SHOP)])
+    monkeypatch.setattr(partial_recovery, "read_kubeconfig", Mock())
+    monkeypatch.setattr(partial_recovery, "KubernetesAPI", lambda _: Mock(discover=list, get=lambda _: None))
+    command = f"backup recover {archive} --kubeconfig=unused --namespace=shop --dry-run {options}"
+    assert main(command.split()) == status
+    assert text in "".join(capsys.readouterr())
