@@ -154,7 +154,8 @@ def check_archive_matches(storage: Storage, cluster_id: int | None, key: bytes) 
     if cluster_id not in (None, metadata.cluster_id):
         raise ArchiveMismatch(
             f"{storage} is the archive of cluster {metadata.cluster_id:x}, but the source is cluster {cluster_id:x}. "
-            "Check the --from URLs, or use a separate archive for each cluster"
+            "If the cluster was restored or replaced, run 'pyetcd backup run' with a new archive, and keep this "
+            "archive to restore earlier times. Otherwise, check the --from URLs"
         )
     create_cipher(storage, metadata, key)
     return metadata

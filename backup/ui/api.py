@@ -87,14 +87,14 @@ class ArchiveAPI:
     # -- keys at a point in time -------------------------------------------------------------------------------------
 
     def _parse_position(self, number: str) -> ArchivePosition:
-        return self._view.clamp_to_restorable(ArchivePosition.from_number(int(number)))
+        return self._view.clamp_to_restorable(ArchivePosition.from_number(number))
 
     def _select_position(self, params: Params) -> tuple[ArchivePosition, dict[str, Any]]:
         """Return the revision that the request selects, and a JSON description of that revision.
 
         The request selects the revision with one of these parameters:
 
-        - ``step``: A timeline number and a revision, combined into one integer (see ``ArchivePosition.number``).
+        - ``step``: A timeline number and a revision, combined into one value (see ``ArchivePosition.number``).
         - ``time``: A time as text that the user typed. The optional ``zone`` parameter gives the time zone.
         - ``at``: A Unix time in milliseconds.
         """
@@ -149,7 +149,7 @@ class ArchiveAPI:
         The request has these parameters:
 
         - ``key`` or ``prefix``: The keys to search for.
-        - ``step``: The position to search from, as one integer that combines a timeline number and a revision (see
+        - ``step``: The position to search from, as one value that combines a timeline number and a revision (see
           ``ArchivePosition.number``). A change at this position is not a match.
         - ``earlier``: If set, search backward instead of forward.
 
@@ -165,7 +165,7 @@ class ArchiveAPI:
 
         The request has these parameters:
 
-        - ``step``: The last position to include, as one integer that combines a timeline number and a revision.
+        - ``step``: The last position to include, as one value that combines a timeline number and a revision.
         - ``skip``: The number of deletions to omit from the start.
         - ``prefix`` and ``text``: Include only keys that start with this prefix and contain this text.
 
@@ -180,7 +180,8 @@ class ArchiveAPI:
         return {
             "deletions": [
                 _version(each)
-                | {"name": format_key(each.key), "key": _encode_key(each.key), "before": each.position.number - 1}
+                | {"name": format_key(each.key), "key": _encode_key(each.key)}
+                | {"before": each.position._replace(revision=each.position.revision - 1).number}
                 for each in found
             ],
             "is_more": following is not None,
@@ -191,7 +192,7 @@ class ArchiveAPI:
     def versions(self, params: Params) -> dict[str, Any]:
         """Return one page of a key's history, newest change first.
 
-        The request parameter ``step`` selects the newest revision to include. The parameter is one integer that encodes
+        The request parameter ``step`` selects the newest revision to include. The parameter is one value that encodes
         both the archive's timeline number and the revision (see ``ArchivePosition.number``).
         """
         key = _decode_key(params["key"])

@@ -42,13 +42,22 @@ class ArchivePosition(NamedTuple):
     revision: int
 
     @property
-    def number(self) -> int:
-        """The timeline number and revision as one integer, for the JSON API. Later revisions have larger numbers."""
+    def number(self) -> int | str:
+        """The timeline number and revision as one value, for the JSON API.
+
+        A large revision, as after ``--bump-revision clock``, gives the text TIMELINE.REVISION, because JavaScript would
+        round the combined integer.
+        """
+        if self.revision >> REVISION_BITS:
+            return f"{self.timeline}.{self.revision}"
         return (self.timeline - 1 << REVISION_BITS) + self.revision
 
     @classmethod
-    def from_number(cls, number: int) -> ArchivePosition:
-        timeline, revision = divmod(max(number, 0), 1 << REVISION_BITS)
+    def from_number(cls, number: int | str) -> ArchivePosition:
+        before, dot, after = str(number).partition(".")
+        if dot:
+            return cls(max(int(before), 1), max(int(after), 0))
+        timeline, revision = divmod(max(int(number), 0), 1 << REVISION_BITS)
         return cls(timeline + 1, revision)
 
 

@@ -26,7 +26,7 @@ class ListingRow(NamedTuple):
     Attributes:
         name: The full key, or the folder's prefix.
         key_count: The number of keys in the folder, or 0 if the row is a key.
-        position: The timeline and revision of the key's last change, encoded as one integer (see
+        position: The timeline and revision of the key's last change, encoded as one value (see
             ``ArchivePosition.number``).
         size: The size of the key's value in bytes.
         status: The key's status. When one revision is listed, the status is "" or "deleted". When two revisions are
@@ -35,7 +35,7 @@ class ListingRow(NamedTuple):
 
     name: bytes
     key_count: int = 0
-    position: int = 0
+    position: int | str = 0
     size: int = 0
     status: str = ""
 

@@ -110,7 +110,7 @@ function drawMoment() {
   show('gone-line', !compared);
   const name = `${quoted(line.name)}${line.options}`;
   command('serve', `pyetcd backup serve ${name} ${place.words}`);
-  command('restore', `pyetcd backup restore ${name} ${place.words} --output before.db`);
+  command('restore', `pyetcd backup restore ${name} ${place.words} --output before.db --bump-revision clock --mark-compacted`);
   command('recover', `pyetcd backup recover ${name} ${place.words} --prefix PREFIX --to URL --dry-run`);
 }
 /* Show a command so that lines wrap between arguments and never after a hyphen. */

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import tempfile
 from pathlib import Path
 from types import SimpleNamespace
@@ -124,3 +125,10 @@ def test_key_listing_groups_keys_by_prefix(
         names += [each.name for each in page]
     assert names == keys
     assert [each.name for each in listing.page(b"", b"/0042")[0]] == [b"/registry/pods/shop/0042"]
+
+
+@pytest.mark.parametrize("revision", [5, 2**44 - 1, 2**44, 1_800_000_000_000_001, 2**62 + 1])
+def test_position_with_a_large_revision_is_not_rounded_by_javascript(revision: int) -> None:
+    position = ArchivePosition(9, revision)
+    received = json.loads(json.dumps(position.number), parse_int=lambda text: int(float(text)))
+    assert ArchivePosition.from_number(str(received)) == position
