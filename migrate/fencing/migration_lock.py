@@ -174,4 +174,4 @@ def _holder(value: bytes) -> str:
         since = format_time(claim["since"])
         return f"the member {claim['name']} at {claim['address']} since {since} (lock ID {claim['id']})"
     except (ValueError, KeyError, TypeError):
-        return f"an unknown owner (lock value {value[:100]!r})"
+        return f"an unknown owner (the lock has an unrecognized value of {len(value)} bytes)"

@@ -181,7 +181,7 @@ class PrefixCache(Generic[V]):
                     "ignoring the update of key %s at revision %d because its value cannot be loaded: %s",
                     item.key,
                     item.mod_revision,
-                    error,
+                    type(error).__name__,  # The message can quote the value.
                 )
                 continue
             notifications.append((key, data[key]))
