@@ -25,6 +25,7 @@ class Rule(Enum):
     EXACTNESS = "A switch in lockstep keeps revisions, versions and the watch history."
     LOCKSTEP = "Lockstep survives unless a step of the run can end it."
     HOLD = "Held clients see no failed call, and end at the primary."
+    UNANSWERED = "A switch is refused while an unreachable member has unanswered writes."
     LEFT_BEHIND = "A command is refused if it would leave an active client behind."
 
 
@@ -125,6 +126,8 @@ class _Model:
                 yield Rule.HOLD, f"{len(errors)} calls failed, beginning with {errors[0]}"
             case h.UnfencedClient(command, refused=False):
                 yield Rule.LEFT_BEHIND, f"'{command}' did not report the client"
+            case h.UnansweredWrites(command, refused=False):
+                yield Rule.UNANSWERED, f"'{command}' succeeded while a relay held a write"
             case h.ClientRestart():
                 self.revision = 0
             case h.WriteProbe(primary, accepting) if accepting != [primary]:

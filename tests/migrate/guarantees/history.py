@@ -193,6 +193,14 @@ class UnfencedClient:
 
 
 @dataclass(frozen=True)
+class UnansweredWrites:
+    """A command ran while a relay held writes to an unreachable member."""
+
+    command: str
+    refused: bool
+
+
+@dataclass(frozen=True)
 class ClientHistory:
     """The history of a client that ran during the latest Switch, and used only the keys under ``prefix``."""
 
@@ -203,5 +211,5 @@ class ClientHistory:
 Record = (
     Write | Read | Comparison | Conflict | Watch | Compaction | Renewal | RemainingTtl | LeaseEnd | Acquisition | Switch
     | ClientRestart | WriteProbe | Unowned | MirrorRead | Route | HeldRequests | UnfencedClient | ClientHistory
-    | HealthyPeriod | ForeignValues | SavedValues
+    | HealthyPeriod | ForeignValues | SavedValues | UnansweredWrites
 )  # fmt: skip

@@ -170,6 +170,7 @@ class SwitchSteps:
             refusal = result["stderr"]
             if self._late.are_held and "unanswered writes" in refusal:
                 self.env.reached.add(f"{name} refused because of unanswered writes")
+                self.app.history.append(h.UnansweredWrites(name, refused=True))
                 self._late.deliver()
             elif has_waiters and ACCEPT in refusal and "/locks/" in refusal:
                 self.env.reached.add(f"{name} refused because of waiting candidates")
@@ -193,6 +194,7 @@ class SwitchSteps:
             self.app.history.append(h.HeldRequests(self._live.take_errors()))
         self._move_application(name, self._lockstep(name, result), warned=bool(accepted))
         if self._late.are_held:  # The next read shows whether the writes have changed the new primary.
+            self.app.history.append(h.UnansweredWrites(name, refused=False))
             self._late.deliver()
 
     def _read_outdated_mirror(self, rolled_back_at: int) -> None:

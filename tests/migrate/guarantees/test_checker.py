@@ -94,6 +94,9 @@ MISTAKES = {
         "still held": ([], [h.Route("old", "old")], [h.Route("old", None)]),
         "failed call": ([], [h.HeldRequests([])], [h.HeldRequests(["permission denied"])]),
     },
+    Rule.UNANSWERED: {
+        "no refusal": ([], [h.UnansweredWrites("cutover", True)], [h.UnansweredWrites("cutover", False)]),
+    },
     Rule.LEFT_BEHIND: {
         "no refusal": ([], [h.UnfencedClient("cutover", refused=True)], [h.UnfencedClient("cutover", refused=False)]),
     },
