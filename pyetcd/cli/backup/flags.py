@@ -211,9 +211,9 @@ def _add_history(group: CommandParser) -> None:
         the command shows only the fields that changed. The exit status is 1 if no change matches.
 
         If you pass --deleted, the command lists only deletions. Next to each deletion, the command prints the
-        options that select the data from just before that deletion, such as '--revision 41'. Pass these options to
-        'pyetcd backup serve' or 'pyetcd backup restore'. The options include --timeline if the archive has several
-        timelines.""",
+        options that select the data from just before that deletion, such as '--revision 41'. For a Kubernetes object,
+        the revision is from before the deletion began. Pass these options to 'pyetcd backup serve' or
+        'pyetcd backup restore'. The options include --timeline if the archive has several timelines.""",
         """
         pyetcd backup history etcd-backup /shop/apples
         pyetcd backup history etcd-backup /shop/ --prefix --since "2 hours ago"
