@@ -56,6 +56,30 @@ def test_renewal_with_a_hanging_token_succeeds_before_the_lease_expires():
     assert session.transport.clock < 4
 
 
+@pytest.mark.parametrize("latency", [0.001, 0.45, 0.7])
+@pytest.mark.parametrize("pause", [2, 4, 5.2, 5.6, 20])
+@pytest.mark.parametrize("has_moved", [False, True])
+def test_pause_causes_a_login_only_if_the_token_hangs_afterward(pause, latency, has_moved):
+    tokens = ["old.900", "new.3"]
+
+    def member(target, path):
+        if path == AUTHENTICATE:
+            return rpc.AuthenticateResponse(token=tokens.pop(0)).SerializeToString()
+        seconds = max(pause - transport.clock, 0) + (1e9 if has_moved and target.token == "old.900" else latency)
+        transport.clock += min(seconds, target.timeout)
+        if seconds > target.timeout:
+            raise CallFailed(DEADLINE_EXCEEDED, "no response")
+        return b""
+
+    transport = Scripted(member)
+    session = Session(transport, ["a"], Login("u", "p"), 5.0)
+    while transport.clock < pause + 10:
+        with suppress(errors.Unavailable):
+            run(session.call(KEEP_ALIVE, rpc.LeaseKeepAliveRequest(), timeout=3, wait_for_ready=True, background=True))
+        transport.clock += 0.1
+    assert tokens == ([] if has_moved else ["new.3"])
+
+
 def enable_authentication(endpoint):
     with Connection(endpoint) as connection:
         connection.call("Auth/UserAdd", rpc.AuthUserAddRequest(name="root", password="secret"))

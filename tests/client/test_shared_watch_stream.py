@@ -131,3 +131,23 @@ async def test_lease_renewal_overtakes_a_burst_of_new_watches(method, monkeypatc
             renewal = asyncio.create_task(lease.renew())
             await asyncio.gather(burst, renewal)
             assert started.index(renewal) == STARTS_PER_ITERATION
+
+
+@pytest.mark.asyncio
+@pytest.mark.parametrize("is_async", [False, True])
+async def test_changes_that_have_arrived_are_returned_with_a_timeout_of_zero(is_async):
+    async def result(value):
+        return await value if is_async else value
+
+    with Etcd() as server:
+        client = server.async_client(timeout=TIMEOUT) if is_async else server.client(timeout=TIMEOUT)
+        changes, marker = await result(client.watch("a")), await result(client.watch("b"))
+        for _ in range(2):
+            revisions = [await result(client.put("a", "")) for _ in range(20)]
+            for _ in range(2):  # The second marker is behind all changes in the shared stream.
+                await result(client.put("b", ""))
+                await result(marker.next(TIMEOUT))
+            assert [(await result(changes.next(0))).revision for _ in revisions] == revisions
+            with pytest.raises(TimeoutError):
+                await result(changes.next(0))
+        await result(client.close())

@@ -61,3 +61,12 @@ async def test_work_that_a_consumer_passes_to_another_task_counts_as_busy_time(s
         await asyncio.sleep(0)
     await queue.get(60)
     assert task.done() and pacer.pause_if_due.call_args.args[0] == expected
+
+
+@pytest.mark.asyncio
+async def test_watch_whose_pause_was_canceled_returns_its_responses_without_another_pause():
+    queue = PacedQueue(Mock(now=lambda: 0, pause_if_due=AsyncMock(side_effect=asyncio.CancelledError)))
+    queue.put(b"response")
+    with pytest.raises(asyncio.CancelledError):
+        await queue.get(60)
+    assert await queue.get(60) == b"response"

@@ -10,6 +10,7 @@ from pyetcd.pb import rpc_pb2 as rpc
 
 from .argument_validation import validate_text
 from .failures import KNOWN, NO_RESPONSE
+from .probe import token_hangs
 from .rpc_methods import AUTHENTICATE
 from .transport import DEADLINE_EXCEEDED, CallFailed, NotSent, Target, Transport
 
@@ -45,6 +46,7 @@ class AuthTokenCache:
     def __init__(self, transport: Transport, login: Login | None, timeout: float) -> None:
         self._transport, self._login, self._timeout = transport, login, timeout
         self._token: str | None = None
+        self._suspect: str | None = None
 
     @property
     def has_user(self) -> bool:
@@ -61,7 +63,7 @@ class AuthTokenCache:
         login, token = self._login, self._token
         if login is None:
             return ""
-        if token is not None and token != rejected_token:
+        if token is not None and token not in (rejected_token, self._suspect):
             return token
         work = partial(self._log_in, login, Target(endpoint, "", self._timeout, background), rejected_token)
         try:
@@ -71,13 +73,17 @@ class AuthTokenCache:
                 DEADLINE_EXCEEDED, f"{endpoint} did not respond to the authentication request within {seconds:.3g} s"
             ) from None
 
-    def discard(self, token: str | None) -> None:
-        """Make the next request authenticate again, unless ``token`` has been replaced already."""
+    def suspect(self, token: str | None) -> None:
+        """Test ``token`` before its next use, because a request has timed out, and may have reached another cluster."""
         if self._token == token:
-            self._token = None
+            self._suspect = token
 
     async def _log_in(self, login: Login, target: Target, rejected_token: str | None) -> str:
         token = self._token
+        if token and token == self._suspect != rejected_token:
+            if await token_hangs(self._transport, target.endpoint, token) and self._token == token:
+                self._token = None
+            token, self._suspect = self._token, None
         if token is None or token == rejected_token:  # otherwise a concurrent attempt has just replaced the token
             token = self._token = await self._authenticate(login, target)
         return token

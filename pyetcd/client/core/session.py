@@ -6,21 +6,18 @@ import os
 from collections.abc import Awaitable, Callable, Sequence
 from typing import NamedTuple, TypeVar
 
-from pyetcd.pb import rpc_pb2 as rpc
-
 from .auth import AuthTokenCache, Login, can_hang
 from .backoff import Outage
 from .failures import NO_RESPONSE, ClientClosed, RetryAction, classify_failure, may_have_been_applied, to_client_error
 from .key_codec import KeyCodec
+from .probe import ANY_KEY, PROBE_TIMEOUT
 from .rpc_methods import KEEP_ALIVE, RANGE, Message, Method
-from .transport import CANCELLED, DEADLINE_EXCEEDED, UNAVAILABLE, CallFailed, NotSent, Stream, Target, Transport
+from .transport import CANCELLED, DEADLINE_EXCEEDED, UNAVAILABLE, CallFailed, NotSent, Target, Transport, WatchResponses
 from .unacquired_lock_warning import UnusedLocks
 
 A = TypeVar("A")
 PAUSE = 0.1  # minimum time for one attempt, in seconds
 GRACE_SECONDS = 2.0  # time for the requests of a call whose timeout is too short for a round trip
-PROBE_TIMEOUT = 5.0  # timeout in seconds for probing a member
-ANY_KEY = rpc.RangeRequest(key=b"\0", limit=1, keys_only=True).SerializeToString()
 
 
 class Session:
@@ -134,7 +131,7 @@ class Session:
 
     async def open(
         self, method: Method[A], request: Message, accept: Callable[[A], None], *, background: bool = False
-    ) -> Stream:
+    ) -> WatchResponses:
         """Open a streaming RPC and return the stream.
 
         Args:
@@ -150,7 +147,7 @@ class Session:
         """
         body = request.SerializeToString()
 
-        async def attempt(target: Target) -> Stream:
+        async def attempt(target: Target) -> WatchResponses:
             stream = await self.transport.open(target, method.path, body)
             try:
                 accept(method.parse(await stream.read()))
@@ -208,8 +205,12 @@ class Session:
                 return response
             except CallFailed as failure:
                 attempts += 1
-                if failure.code in (CANCELLED, DEADLINE_EXCEEDED) and can_hang(token):
-                    self._tokens.discard(token)  # The endpoint may lead to another cluster now.
+                if (
+                    failure.code in (CANCELLED, DEADLINE_EXCEEDED)
+                    and can_hang(token)
+                    and not isinstance(failure, NotSent)
+                ):
+                    self._tokens.suspect(token)
                 rejected_token = (
                     token if self._handle_failure(failure, endpoint, idempotent) is RetryAction.LOG_IN else None
                 )

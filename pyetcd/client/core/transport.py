@@ -52,6 +52,14 @@ class Stream(Protocol):
         """Cancel the stream. If a call to ``read`` is waiting for a response, that call raises CallFailed."""
 
 
+class WatchResponses(Stream, Protocol):
+    """The interface for reading the responses for one watch."""
+
+    @property
+    def is_drained(self) -> bool:
+        """Whether the reader has processed every response that has arrived, and is waiting for the next one."""
+
+
 class DuplexStream(Stream, Protocol):
     """The interface of a bidirectional stream, whose sending side stays open until the stream is canceled."""
 
@@ -84,7 +92,7 @@ class Transport(Protocol):
         Raises CallFailed if the server returns an error, is unreachable, or does not respond within ``target.timeout``.
         """
 
-    async def open(self, target: Target, path: str, request: bytes) -> Stream:
+    async def open(self, target: Target, path: str, request: bytes) -> WatchResponses:
         """Create a watch on a shared stream. ``target.timeout`` applies only to the first response."""
 
     def open_duplex(self, target: Target, path: str) -> DuplexStream: ...

@@ -70,6 +70,7 @@ class Subscription:
         self.id: int | None = None  # assigned by the server
         self.failure: CallFailed | None = None
         self.unread_bytes = 0
+        self._is_reading = False
         self.stream, self.target = stream, target
         self._owner = owner
         self._inbox = owner.transport.new_queue()
@@ -85,7 +86,13 @@ class Subscription:
         self.failure = self.failure or failure
         self._inbox.put(None)
 
+    @property
+    def is_drained(self) -> bool:
+        with self._owner.guard:
+            return self._is_reading and not self.unread_bytes
+
     async def read(self) -> bytes:
+        self._is_reading = True
         response = await (self._first_response() if self.id is None else self._inbox.get(inf))
         if response is None or self._owner.is_closed:
             self._inbox.put(None)  # wakes the next reader
@@ -93,6 +100,7 @@ class Subscription:
             raise type(failure)(failure.code, failure.text)  # a shared instance would collect every traceback
         with self._owner.guard:
             self.unread_bytes -= len(response)
+            self._is_reading = False
         return response
 
     async def _first_response(self) -> bytes | None:

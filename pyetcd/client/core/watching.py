@@ -16,7 +16,9 @@ from .key_value_types import Change, to_change
 from .restore_detection import Fingerprint, history_differs
 from .rpc_methods import WATCH
 from .session import PAUSE, Namespace
-from .transport import CallFailed, Stream
+from .transport import CallFailed, WatchResponses
+
+HANDOVER_SECONDS = 0.001  # A caller whose time is up waits in such steps for the responses that have already arrived.
 
 
 class ResumingWatch:
@@ -48,7 +50,7 @@ class ResumingWatch:
         self._keys, self._previous = keys, bool(previous)
         # The first revision that has not been delivered yet. 0 means the store's next revision.
         self._next = 0 if after is None else validate_int(validate_int(after, "after") + 1, "after")
-        self._stream: Stream | None = None
+        self._stream: WatchResponses | None = None
         self._unread: deque[Change] = deque()
         self._closed = False
         self._detect_restore, self._known = detect_restore, known
@@ -104,12 +106,23 @@ class ResumingWatch:
         """
         if not self._in_background:
             return await self._fetch()
+        seconds = max(deadline - self.transport.now(), HANDOVER_SECONDS if self._may_have_responses() else 0.0)
         try:
-            return await self.transport.run_shared(self, self._fetch, max(0.0, deadline - self.transport.now()))
+            return await self.transport.run_shared(self, self._fetch, seconds)
         except ClientClosed:
             return False
+        except TimeoutError:
+            if self._may_have_responses() or self._unread:
+                return True
+            raise
+
+    def _may_have_responses(self) -> bool:
+        stream = self._stream
+        return not (stream is None or self._session.is_inherited or self._needs_restore_check or stream.is_drained)
 
     async def _fetch(self) -> bool:
+        if self._unread:  # The previous fetch has ended since the caller looked.
+            return True
         changes = await self.next_batch()
         self._unread.extend(changes)
         return bool(changes)
