@@ -45,6 +45,7 @@ from pyetcd.errors import (
 )
 
 from .aio import cancel_on_lock_loss as _cancel_on_lock_loss
+from .aio.acquisition import AsyncLockAcquisition as AsyncLockAcquisition
 from .aio.client import AsyncClient, AsyncTxn
 from .aio.context_managers import (
     AsyncLease,
@@ -79,6 +80,7 @@ from .core.transactions import (
 )
 from .core.unacquired_lock_warning import LockNotAcquiredWarning
 from .sync import coroutine_runner as _coroutine_runner
+from .sync.acquisition import LockAcquisition as LockAcquisition
 from .sync.client import Client, Txn
 from .sync.context_managers import Lease, LiveMapping, Lock, Observation, Office, Registration, Watch
 

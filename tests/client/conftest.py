@@ -77,7 +77,7 @@ def long_timeouts(monkeypatch):
     """
     for kind in (Client, AsyncClient):
         monkeypatch.setitem(kind.__init__.__kwdefaults__, "timeout", TIMEOUT)
-        for method in (kind.lock, kind.campaign, kind.register):
+        for method in (kind.lock, kind.acquire, kind.campaign, kind.register):
             monkeypatch.setitem(method.__kwdefaults__, "ttl", 2 * TIMEOUT)
     for method in (Etcd.client, Etcd.async_client):
         monkeypatch.setattr(method, "__defaults__", ("", TIMEOUT))

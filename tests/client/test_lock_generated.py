@@ -131,6 +131,7 @@ def run_thread(random, client, lock, holders, pool):
 
 
 @pytest.mark.asyncio
+@pytest.mark.filterwarnings("ignore:this lock object is acquired again")
 @pytest.mark.usefixtures("long_timeouts", "frequent_renewals")
 @pytest.mark.parametrize("seed", range(8))
 async def test_generated_threads_and_tasks_hold_the_lock_one_at_a_time_and_release_it(seed):

@@ -1,6 +1,7 @@
 """An acquisition of a shared lock or campaign belongs to the code that requested it."""
 
 import asyncio
+import warnings
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AsyncExitStack, ExitStack
 from dataclasses import make_dataclass
@@ -13,7 +14,9 @@ import pytest_asyncio
 from pyetcd.client import LeaseLost, NotAcquired, Unavailable
 from pyetcd.client.core.lock_queue import Candidate
 from pyetcd.testing import Etcd
+from tests.clusters.cluster import eventually
 
+pytestmark = pytest.mark.filterwarnings("ignore:this lock object is acquired again")
 TIMEOUT = 60
 
 
@@ -397,9 +400,40 @@ def test_worker_thread_cannot_release_what_its_dispatcher_acquired_after_noticin
         assert lock.lost.wait(TIMEOUT) and lock.acquire()
         with pytest.raises(LeaseLost, match="was not released"):
             worker.submit(lambda: lock.release()).result()
-        assert lock.locked()
-        worker.submit(lambda: lock.release()).result()
+        assert lock.lost.is_set() and not lock.locked() and client.count("job/") == 1
+        eventually(lambda: not lock._locking.holder._grant._task.is_alive())
+    lock.close()
     assert client.count("job/") == 0
+
+
+@pytest.mark.usefixtures("frequent_renewals")
+@pytest.mark.parametrize("is_ambiguous", [False, True], ids=["by the previous holder", "by a third thread"])
+def test_release_after_another_threads_acquisition_ends_it_only_if_the_owner_is_ambiguous(server, is_ambiguous):
+    client = server.client(timeout=TIMEOUT)
+    lock = client.lock("job", ttl=3600, wait=TIMEOUT)
+    with ThreadPoolExecutor(1) as successor, ThreadPoolExecutor(1) as third:
+        assert lock.acquire()
+        client.delete_prefix("job/")
+        assert lock.lost.wait(TIMEOUT) and successor.submit(lambda: lock.acquire()).result()
+        with pytest.raises(LeaseLost):
+            third.submit(lambda: lock.release()).result() if is_ambiguous else lock.release()
+        assert successor.submit(lambda: lock.lost.is_set()).result() == is_ambiguous
+
+
+@pytest.mark.usefixtures("frequent_renewals")
+@pytest.mark.parametrize("is_closed", [False, True])
+def test_reuse_warns_once_and_only_after_an_unreleased_loss(server, recwarn, is_closed):
+    warnings.simplefilter("always")
+    client = server.client(timeout=TIMEOUT)
+    lock = client.lock("job", ttl=3600, wait=TIMEOUT)
+    for _ in range(3):
+        assert lock.acquire()
+        client.delete_prefix("job/")
+        assert lock.lost.wait(TIMEOUT)
+        if is_closed:
+            lock.close()
+    issued = [(each.category, each.filename) for each in recwarn if "`client.acquire`" in str(each.message)]
+    assert issued == [(RuntimeWarning, __file__)] * (not is_closed)
 
 
 @pytest.mark.asyncio
@@ -420,7 +454,7 @@ async def test_only_the_new_worker_task_releases_a_lock_that_was_acquired_again(
     finished.set()
     with pytest.raises(LeaseLost, match="was not released"):
         await old_worker
-    await lock.release()
+    assert lock.lost.is_set()
 
 
 @pytest.mark.asyncio

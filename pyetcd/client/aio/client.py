@@ -11,6 +11,7 @@ from pyetcd.client.core.auth import build_credentials
 from pyetcd.client.core.key_codec import KeyCodec, Text, to_bytes
 from pyetcd.client.core.key_value_types import Item
 from pyetcd.client.core.kv_operations import Store, commit
+from pyetcd.client.core.lock_queue import Event
 from pyetcd.client.core.pagination import Order, RangePaginator, Selection
 from pyetcd.client.core.prefix_cache import OnChange, ignore
 from pyetcd.client.core.service_registration import Instance, parse_instance
@@ -19,6 +20,7 @@ from pyetcd.client.core.transactions import Outcome, TxnBuilder
 from pyetcd.client.core.watching import ResumingWatch
 from pyetcd.client.lock_callers import running_task
 
+from .acquisition import AsyncLockAcquisition, PendingAcquisition
 from .context_managers import (
     AsyncLease,
     AsyncLiveMapping,
@@ -221,6 +223,29 @@ class AsyncClient(Store):
             LeaseLost: If the lock is lost inside the ``async with`` block. The code in the block is cancelled.
         """
         return AsyncLock(self._space, name, "", ttl, wait)
+
+    def acquire(
+        self, name: Text, *, value: Text = "", ttl: int = 10, wait: float | None = None, cancel: Event | None = None
+    ) -> PendingAcquisition:
+        """Acquire a lock or win an election, and return that one acquisition.
+
+        The acquisition excludes the holders of ``lock`` and ``campaign`` with the same name, and ``etcdctl lock``.
+
+        Args:
+            name: Name of the lock or election.
+            value: Value that ``leader`` and ``observe`` return while the acquisition holds the lock.
+            ttl: Seconds after which the lock is released if this process stops responding.
+            wait: Maximum number of seconds to wait for the lock, 0 to fail immediately, or None to wait indefinitely.
+            cancel: A ``threading.Event`` or an ``asyncio.Event`` that ends the wait when it is set.
+
+        Returns:
+            A coroutine whose result is an ``AsyncLockAcquisition``. Await it, or enter it with ``async with``.
+
+        Raises:
+            NotAcquired: If the lock is not acquired within ``wait`` seconds, or before ``cancel`` is set.
+            Unavailable: If a request gets no response in time.
+        """
+        return PendingAcquisition(AsyncLockAcquisition(self._space, name, value, cancel), ttl, wait)
 
     def campaign(self, name: Text, value: Text, *, ttl: int = 10, wait: float | None = None) -> AsyncOffice:
         """Create a candidate for a leader election.

@@ -9,7 +9,9 @@ locks are therefore compatible with ``etcdctl lock``, Go's ``concurrency`` packa
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
 from math import inf
+from typing import Protocol
 
 from pyetcd import errors
 from pyetcd.pb import rpc_pb2 as rpc
@@ -25,18 +27,29 @@ from .transport import timeout_or_none
 from .watching import ResumingWatch
 
 TRY_LOCK_SECONDS = 5.0  # time for the requests of an attempt that does not wait for the holder
+CANCEL_POLL_SECONDS = 0.2
+
+
+class Event(Protocol):
+    """The interface that ``threading.Event`` and ``asyncio.Event`` have in common."""
+
+    def set(self) -> object: ...
+    def is_set(self) -> bool: ...
 
 
 class Candidate:
     """One client's attempt to acquire a lock or win an election.
 
-    The callback ``on_lost`` is called if the client loses its lease or its key while holding the lock.
+    The callback ``on_lost`` is called if the client loses its lease or its key while holding the lock. Setting
+    ``cancel`` ends the wait for the lock.
     """
 
-    def __init__(self, space: Namespace, name: Text, value: Text, on_lost: Callable[[], None]) -> None:
+    def __init__(
+        self, space: Namespace, name: Text, value: Text, on_lost: Callable[[], None], cancel: Event | None = None
+    ) -> None:
         self.key = b""  # without the client's prefix
         self.token = 0
-        self._space, self._on_lost = space, on_lost
+        self._space, self._on_lost, self._cancel = space, on_lost, cancel
         self._session, self._names = space
         self._name, self._value = to_bytes(name) + b"/", to_bytes(value)
         self._grant = ClientLease(space.session)
@@ -115,6 +128,12 @@ class Candidate:
     def _check_open(self) -> None:
         if self._closed:
             raise NotAcquired("the lock or election campaign was closed while the client was waiting for its turn")
+        if self._cancel is not None and self._cancel.is_set():
+            raise NotAcquired("the wait for the lock or leadership was canceled")
+
+    def give_up(self) -> None:
+        """Report the lock as lost, and let its lease expire, so that a running holder has time to stop."""
+        self._grant.give_up()
 
     async def close(self) -> None:
         """Stop waiting for the lock, or release the lock if it is already held.
@@ -203,15 +222,16 @@ class Candidate:
         self._watching = watching = ResumingWatch(self._space, key, after=revision, detect_restore=True)
         try:
             self._check_open()  # a concurrent ``close`` may have closed only the previous watch
+            step = inf if self._cancel is None else CANCEL_POLL_SECONDS
             while (left := deadline - self._session.transport.now()) > 0:
-                change = await watching.next(timeout_or_none(left))
+                with suppress(TimeoutError):
+                    change = await watching.next(timeout_or_none(min(left, step)))
+                    self._check_open()
+                    if change is None or change.deleted:
+                        return
                 self._check_open()
-                if change is None or change.deleted:
-                    return
         except errors.Compacted:
             return
-        except TimeoutError:
-            pass
         finally:
             watching.close()
         raise NotAcquired(

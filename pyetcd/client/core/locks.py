@@ -6,6 +6,7 @@ other, through an in-process mutex.
 
 from __future__ import annotations
 
+import warnings
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from typing import Generic, Protocol, TypeVar, cast
@@ -14,15 +15,9 @@ from .argument_validation import validate_int, validate_seconds
 from .failures import LeaseLost, NotAcquired, NotHeld
 from .key_codec import Text
 from .lock_ownership import Acquisition, Action, Caller, Ownership
-from .lock_queue import Candidate
+from .lock_queue import Candidate, Event
 from .session import Namespace
-
-
-class Event(Protocol):
-    """The interface that ``threading.Event`` and ``asyncio.Event`` have in common."""
-
-    def set(self) -> object: ...
-    def is_set(self) -> bool: ...
+from .unacquired_lock_warning import program_frame
 
 
 class LocalMutex(Protocol):
@@ -45,8 +40,12 @@ class LocalMutex(Protocol):
 E = TypeVar("E", bound=Event)
 LOST_BEFORE_RELEASE = "the lock was lost before it was released"
 LATE_RELEASE = (
-    "the lock was lost, and another thread or task has acquired it again. That acquisition was not released. To "
-    "release it, call `close`"
+    "the lock was lost and acquired again, so this call could mean either acquisition. The new one was not released, "
+    "but it now counts as lost, and expires within its TTL. Use `client.acquire` to get one object for each acquisition"
+)
+REUSED_AFTER_LOSS = (
+    "this lock object is acquired again after a loss that was never released. Code that still works for the lost "
+    "acquisition can pass the new one's `held()` check. Use `client.acquire` to get one object for each acquisition"
 )
 NEVER_TAKEN = (
     "the lock was never taken through this object. Call `acquire` first, or use a `with` or `async with` statement"
@@ -95,6 +94,7 @@ class ReusableLock(Generic[E]):
         self._latest: Candidate | None = None  # the last candidate that acquired the lock
         self.ownership = Ownership(mutex.guard)
         self._close_count = 0
+        self._has_warned_of_reuse = False
         self._unused = space.session.unused_locks.add(self)
 
     @property
@@ -173,6 +173,9 @@ class ReusableLock(Generic[E]):
             if not await self._mutex.acquire(None if wait is None else max(0.0, deadline - now())):
                 raise NotAcquired("timed out waiting for the lock: another thread or task is using this lock object")
         try:
+            if self.ownership.lost and not self._has_warned_of_reuse:
+                self._has_warned_of_reuse = True
+                warnings.warn(REUSED_AFTER_LOSS, RuntimeWarning, stacklevel=program_frame()[1])
             if self._latest is not None and self._lost.is_set():  # Its key may still be ahead in the queue.
                 self._space.session.transport.start(self._latest.close())
             candidate = await self._wait_in_queue(close_count, None if wait is None else deadline - now())
@@ -244,7 +247,7 @@ class ReusableLock(Generic[E]):
         if self.ownership.possible_workers and not self.lost_acquisition(callers):
             caller = (callers or self._callers())[0]
             if self.ownership.take_late_release(caller):
-                raise LeaseLost(LATE_RELEASE if current else LOST_BEFORE_RELEASE)
+                raise _ambiguous_release(current)
         if current is not None and not self.lost_acquisition(callers):
             was_held = current.candidate.holds_lock
             if await self._end(current, Action.RELEASE):
@@ -252,8 +255,10 @@ class ReusableLock(Generic[E]):
                     return
                 raise LeaseLost(LOST_BEFORE_RELEASE)
         if lost := self.lost_acquisition(callers):
+            is_own = lost is current or self.lost_acquisition(callers, if_unknown=False) is lost
+            error = LeaseLost(LOST_BEFORE_RELEASE) if is_own else _ambiguous_release(current)
             await self.forget(lost)
-            raise LeaseLost(LOST_BEFORE_RELEASE)
+            raise error
         raise NotHeld("cannot release a lock that is not held" if self._latest else NEVER_TAKEN)
 
     async def close(self) -> None:
@@ -271,3 +276,11 @@ class ReusableLock(Generic[E]):
                 await self.forget(each)
         elif not await self._end(current, Action.CLOSE):
             await current.candidate.close()  # other users of this object wait until the ``with`` block exits
+
+
+def _ambiguous_release(current: Acquisition | None) -> LeaseLost:
+    """Give up ``current``, because nobody else may be going to release it. Return the error for the caller."""
+    if current is None:
+        return LeaseLost(LOST_BEFORE_RELEASE)
+    current.candidate.give_up()
+    return LeaseLost(LATE_RELEASE)

@@ -7,6 +7,7 @@ import sys
 import warnings
 import weakref
 from collections.abc import Callable
+from types import FrameType
 
 WARNING = (
     "this lock (or election campaign) was created but never taken, so it provides no mutual exclusion. Call "
@@ -31,6 +32,14 @@ class LockNotAcquiredWarning(RuntimeWarning):
     """
 
 
+def program_frame() -> tuple[FrameType, int]:
+    """Return the nearest frame outside this package, and its ``stacklevel`` as seen from the caller."""
+    frame, level = sys._getframe(), 0
+    while frame.f_back is not None and frame.f_globals.get("__name__", "").startswith("pyetcd.client."):
+        frame, level = frame.f_back, level + 1
+    return frame, level
+
+
 class UnusedLock:
     """The pending LockNotAcquiredWarning for one lock object.
 
@@ -39,9 +48,7 @@ class UnusedLock:
     """
 
     def __init__(self, lock: object, pending: set[UnusedLock], creator: int, now: float) -> None:
-        frame = sys._getframe()
-        while frame.f_back is not None and frame.f_globals.get("__name__", "").startswith("pyetcd.client."):
-            frame = frame.f_back
+        frame, _ = program_frame()
         self._file, self._line = frame.f_code.co_filename, frame.f_lineno
         self._module = frame.f_globals.get("__name__", "<unknown>")
         self._registry = frame.f_globals.setdefault("__warningregistry__", {})

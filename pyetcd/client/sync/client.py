@@ -13,6 +13,7 @@ from pyetcd.client.core.callback_validation import require_sync_function
 from pyetcd.client.core.key_codec import KeyCodec, Text, to_bytes
 from pyetcd.client.core.key_value_types import Item
 from pyetcd.client.core.kv_operations import Store, V, commit
+from pyetcd.client.core.lock_queue import Event
 from pyetcd.client.core.pagination import Order, RangePaginator, Selection
 from pyetcd.client.core.prefix_cache import OnChange, ignore
 from pyetcd.client.core.service_registration import Instance, parse_instance
@@ -20,6 +21,7 @@ from pyetcd.client.core.session import Namespace, Session
 from pyetcd.client.core.transactions import LeaseOrId, Outcome, TxnBuilder
 from pyetcd.client.core.watching import ResumingWatch
 
+from .acquisition import LockAcquisition
 from .context_managers import Lease, LiveMapping, Lock, Observation, Office, Registration, Watch
 from .coroutine_runner import run
 from .transport import SyncTransport
@@ -350,6 +352,29 @@ class Client:
             NotAcquired: On entering the block, if the lock is not acquired within ``wait`` seconds.
         """
         return Lock(self._space, name, "", ttl, wait)
+
+    def acquire(
+        self, name: Text, *, value: Text = "", ttl: int = 10, wait: float | None = None, cancel: Event | None = None
+    ) -> LockAcquisition:
+        """Acquire a lock or win an election, and return that one acquisition.
+
+        The acquisition excludes the holders of ``lock`` and ``campaign`` with the same name, and ``etcdctl lock``.
+
+        Args:
+            name: Name of the lock or election.
+            value: Value that ``leader`` and ``observe`` return while the acquisition holds the lock.
+            ttl: Seconds after which the lock is released if this process stops responding.
+            wait: Maximum number of seconds to wait for the lock, 0 to fail immediately, or None to wait indefinitely.
+            cancel: A ``threading.Event`` or an ``asyncio.Event`` that ends the wait when it is set.
+
+        Returns:
+            The acquisition. Call its ``release`` method, or use it in a ``with`` statement.
+
+        Raises:
+            NotAcquired: If the lock is not acquired within ``wait`` seconds, or before ``cancel`` is set.
+            Unavailable: If a request gets no response in time.
+        """
+        return LockAcquisition(self._space, name, value, ttl, wait, cancel)
 
     def campaign(self, name: Text, value: Text, *, ttl: int = 10, wait: float | None = None) -> Office:
         """Create a candidate for a leader election.
