@@ -75,6 +75,15 @@ def test_own_requests_raise_no_alarm_and_an_alarm_survives_ctrl_c(tmp_path):
     assert all("interrupted#1 (not repeated yet)" in part for part in output.split("= FAILURES =")), output
 
 
+def test_operator_that_reconnects_after_the_test_has_failed_counts_as_connected():
+    run, connections = Run("crash:a", Vocabulary(), [], 1, 1), []
+    proxies = SimpleNamespace(explored=[SimpleNamespace(has_connections=lambda: bool(connections))])
+    run.objects = SimpleNamespace(plane=SimpleNamespace(_proxies=proxies))
+    run._restart = SimpleNamespace(done=lambda: True, result=lambda: connections.append(1))
+    run.finish(has_passed=False, is_last=True)
+    assert run.was_connected
+
+
 def test_limit_alternates_the_kinds_of_fault():
     def execute(run):
         for name in "abc":

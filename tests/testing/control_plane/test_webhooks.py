@@ -6,14 +6,17 @@ import ssl
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
+from contextlib import ExitStack, closing, contextmanager
 from http.client import HTTPSConnection
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 import yaml
+from twisted.internet.threads import blockingCallFromThread
 
 from pyetcd.testing import ControlPlaneWarning
+from pyetcd.testing.kubernetes.exploration.objects import StoredObjects
+from pyetcd.testing.kubernetes.exploration.restart import Restart
 from tests.clusters.cluster import eventually
 from tests.testing.control_plane.planes import CRD_FILE, POD, create, manifest
 from tests.testing.control_plane.suite_runner import guide_files
@@ -75,7 +78,8 @@ def test_kopf_webhook_of_the_guide_validates_after_a_client_has_registered_it(pl
             kopf.kill()
 
 
-def test_redirected_conversion_webhook_converts_objects(plane, load):
+@contextmanager
+def conversion_webhook(plane):
     class Converter(BaseHTTPRequestHandler):
         def do_POST(self):
             review = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
@@ -92,10 +96,42 @@ def test_redirected_conversion_webhook_converts_objects(plane, load):
         server.socket = tls.wrap_socket(server.socket, server_side=True)
         pool.submit(server.serve_forever, 0.05)
         try:
-            load(converted_crd(), GREETING)
-            assert eventually(lambda: b'"via":"/check' in plane.api_server.get(SECOND_VERSION, 60)[1])
+            yield
         finally:
             server.shutdown()
+
+
+def test_redirected_conversion_webhook_converts_objects(plane, load):
+    with conversion_webhook(plane):
+        load(converted_crd(), GREETING)
+        assert eventually(lambda: b'"via":"/check' in plane.api_server.get(SECOND_VERSION, 60)[1])
+
+
+def test_only_converted_reads_wait_while_a_crashed_operator_restarts(plane, load, monkeypatch):
+    def get(path):
+        address, tls = plane.url.removeprefix("https://"), plane.api_server._client_context()
+        with closing(HTTPSConnection(address, context=tls, timeout=120)) as client:
+            client.request("GET", path, headers={"Authorization": f"Bearer {plane.token}"})
+            return client.getresponse().status
+
+    def stop():
+        webhook.close()
+        if not held:
+            held.append(pool.submit(get, SECOND_VERSION))
+            eventually(lambda: plane._proxies.test_reads._waiting)
+
+    def start():
+        assert get(SECOND_VERSION.replace("v2", "v1")) == 200
+        webhook.enter_context(conversion_webhook(plane))
+        assert get(SECOND_VERSION) == 200
+
+    for module in ("proxy.write_gate", "exploration.restart"):
+        monkeypatch.setattr(f"pyetcd.testing.kubernetes.{module}.MAX_SECONDS", 600)
+    held, objects = [], StoredObjects(plane)
+    load(converted_crd(), GREETING)
+    with ThreadPoolExecutor(1) as pool, ExitStack() as webhook, plane.manage_operator(start=start, stop=stop):
+        blockingCallFromThread(plane._proxies.test.reactor, Restart(objects).begin).result()
+        assert held[0].result() == 200
 
 
 def test_skipped_webhooks_do_not_block_requests(plane, api, load, monkeypatch):

@@ -13,6 +13,7 @@ from pyetcd.testing.in_process_requests import propose
 from pyetcd.testing.kubernetes.api_client import CRDS, Resource
 from pyetcd.testing.kubernetes.checkpoint import Objects, differences, read_objects
 from pyetcd.testing.kubernetes.control_plane import ControlPlane
+from pyetcd.testing.kubernetes.exploration.conversions import Conversions
 from pyetcd.testing.kubernetes.exploration.final_state import Change
 from pyetcd.testing.kubernetes.exploration.points import is_explored
 from pyetcd.testing.kubernetes.proxy.request import Request
@@ -53,6 +54,9 @@ class StoredObjects:
         current = self.plane.etcd._on_member(read_objects)
         owners = [kv for key, kv in current.items() if key.startswith(_WEBHOOK_OWNERS) and b"webhook" in key + kv]
         return {(host.decode(), int(port)) for kv in owners for host, port in _LOCAL_URL.findall(value_of(kv))}
+
+    def conversions(self) -> Conversions:
+        return Conversions(self.plane._api, self.plane.etcd._on_member(read_objects))
 
     def revision(self) -> int:
         async def read(embedded: EmbeddedMember) -> int:

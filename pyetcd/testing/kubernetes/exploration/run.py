@@ -2,23 +2,20 @@
 
 from __future__ import annotations
 
-import socket
 import time
 from collections.abc import Sequence
 from concurrent.futures import Future
-from threading import Thread
 
 from pyetcd.launch.polling import poll
 from pyetcd.testing.kubernetes.exploration.final_state import Change, ExpectedState
 from pyetcd.testing.kubernetes.exploration.objects import StoredObjects
 from pyetcd.testing.kubernetes.exploration.points import Vocabulary, object_name
+from pyetcd.testing.kubernetes.exploration.restart import Restart
 from pyetcd.testing.kubernetes.exploration.traffic import Traffic
 from pyetcd.testing.kubernetes.proxy.request import Request
-from pyetcd.testing.kubernetes.proxy.write_gate import MAX_SECONDS
 
 RESTART_SECONDS = 120.0
 _REACTION_SECONDS = 1.5  # A retry that comes after the objects look right can still damage them.
-_WRITE_SECONDS = 5.0  # for the test's current writes to pass the webhook before a crash
 _BUSY_FACTOR = 3  # An operator that keeps writing gets this multiple of the timeout.
 
 
@@ -67,43 +64,8 @@ class Run:
         return self.objects is not None and bool(self.objects.plane._operators)
 
     def crash(self) -> None:
-        """Disconnect the operators until they have stopped, so that even a graceful shutdown cannot write."""
         assert self.objects is not None
-        objects, proxies, operators = self.objects, self.objects.plane._proxies, list(self.objects.plane._operators)
-        ports, gate, reactor = proxies.explored, proxies.test_writes, proxies.operator.reactor
-        gate.close(reactor)
-        for port in ports:
-            port.is_accepting = False
-            port.disconnect_all()
-        done = self._restart = Future()
-
-        def stop_and_start() -> None:
-            try:
-                if webhooks := list(filter(_is_listening, objects.webhook_addresses())):
-                    poll(lambda: not gate.in_flight, _WRITE_SECONDS, 0.01)
-                else:
-                    reactor.callFromThread(gate.open)
-                for operator in operators:
-                    operator.crash()
-            finally:
-                for port in ports:
-                    port.is_accepting = True
-            for operator in operators:
-                operator.start()
-            poll(lambda: all(map(_is_listening, webhooks)), MAX_SECONDS, 0.05)
-
-        def restart() -> None:
-            try:
-                try:
-                    stop_and_start()
-                finally:
-                    reactor.callFromThread(gate.open)
-            except BaseException as error:  # pytest.fail() does not raise an Exception.
-                done.set_exception(error)
-            else:
-                done.set_result(None)
-
-        Thread(target=restart, name="operator restart", daemon=True).start()
+        self._restart = Restart(self.objects).begin()
 
     def finish(self, has_passed: bool, is_last: bool) -> None:
         """Wait for the final objects while the operator still runs. After a failure, only read them."""
@@ -119,8 +81,8 @@ class Run:
         finally:
             self.phases.append(self.changes)
             self.traffic.is_closed = is_last
-            self.was_connected = any(each.has_connections() for each in self.objects.plane._proxies.explored)
             self._wait_for_restart()
+            self.was_connected = any(each.has_connections() for each in self.objects.plane._proxies.explored)
 
     def join_restart(self) -> None:
         """Wait without raising, so that fixtures are not torn down while the operator is being started."""
@@ -152,11 +114,3 @@ class Run:
             if is_quiet or now - started > patience * (_BUSY_FACTOR if self.differences else 1):
                 return
             time.sleep(0.05)
-
-
-def _is_listening(address: tuple[str, int]) -> bool:
-    try:
-        socket.create_connection(address, timeout=1).close()
-    except OSError:
-        return False
-    return True

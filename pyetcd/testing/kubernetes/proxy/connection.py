@@ -48,7 +48,7 @@ class Exchange:
         return data
 
     def on_response(self, response: Response) -> Response | None:
-        """Return the response for the client, or None to close the connection without one."""
+        """Return the response for the client, or None to leave the client waiting."""
         return response
 
 
@@ -170,7 +170,8 @@ class Relay:
                     self._close()
             case h11.EndOfMessage() if self._held is not None:
                 response = Response(self._held.status_code, list(self._held.headers), self._take_body())
-                self._respond(self._exchange.on_response(response))
+                if replacement := self._exchange.on_response(response):
+                    self._respond(replacement)
             case h11.EndOfMessage():
                 self.client.send(event)
             case _:
@@ -181,10 +182,7 @@ class Relay:
         body, self._body = self._body, bytearray()
         return bytes(body)
 
-    def _respond(self, response: Response | None) -> None:
-        if response is None:
-            self._close()
-            return
+    def _respond(self, response: Response) -> None:
         status, headers, body = response
         head = h11.Response(status_code=status, reason=responses.get(status, ""), headers=_with_length(headers, body))
         self.client.send(head, h11.Data(body), h11.EndOfMessage())

@@ -34,17 +34,28 @@ class Listener(Factory):
         self.reactor: Any = None
         self._port: Any = None
         self._transports: list[Any] = []
+        self._is_frozen = False
 
     def listen(self, reactor: Any) -> None:
         raise NotImplementedError
 
     def track(self, transport: Any) -> None:
         self._transports = [*(each for each in self._transports if each.connected), transport]
+        if self._is_frozen:
+            transport.stopReading()
+
+    def freeze(self) -> None:
+        """Stop reading from current and new sockets until ``disconnect_all``."""
+        self._is_frozen = True
+        for each in self._transports:
+            if each.connected:
+                each.stopReading()
 
     def has_connections(self) -> bool:
         return any(each.connected for each in self._transports)
 
     def disconnect_all(self) -> None:
+        self._is_frozen = False
         transports, self._transports = self._transports, []
         for each in transports:
             each.abortConnection()

@@ -9,6 +9,7 @@ from contextlib import closing, contextmanager
 from pyetcd.launch.kube_apiserver import KubeAPIServer
 from pyetcd.testing.background_loop import BackgroundLoop
 from pyetcd.testing.kubernetes.proxy.connection import Exchange
+from pyetcd.testing.kubernetes.proxy.conversion_gate import ConversionGate
 from pyetcd.testing.kubernetes.proxy.egress import EgressFilter
 from pyetcd.testing.kubernetes.proxy.listener import APIProxy
 from pyetcd.testing.kubernetes.proxy.request import CANNOT_CONFLICT, FROM_MANAGER, Request
@@ -32,7 +33,7 @@ class Proxies:
         self.operator = APIProxy(server, "operator", self._on_operator_request)
         self.default = APIProxy(server, "default", self._on_default_request)
         self.is_default_explored, self.was_default_explored, self._has_faults = True, False, True
-        self.test_writes = WriteGate()
+        self.test_writes, self.test_reads = WriteGate(), ConversionGate()
         self.intercept_operator: Callable[[Request], Exchange] = lambda request: Exchange()
         self.egress = EgressFilter(server.folder)
         self._listeners = (self.test, self.manager, self.operator, self.default, self.egress)
@@ -77,7 +78,7 @@ class Proxies:
 
     def _on_test_request(self, request: Request) -> Exchange:
         self._adapt(request)
-        return self.test_writes.admit() if request.is_write else Exchange()
+        return self.test_writes.admit() if request.is_write else self.test_reads.admit_read(request)
 
     def _on_default_request(self, request: Request) -> Exchange:
         self.was_default_explored |= self.is_default_explored
