@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Self
 
 from pyetcd.launch.kube_apiserver import KubeAPIServer, parse_flags
 from pyetcd.launch.kube_controller_manager import KubeControllerManager
+from pyetcd.launch.polling import poll
 from pyetcd.launch.program import NotReady, Program
 from pyetcd.launch.tools import find_tool, install_advice
 from pyetcd.operations.logs.logger import Logger
@@ -36,6 +37,7 @@ from pyetcd.testing.kubernetes.checkpoint import (
     restore,
 )
 from pyetcd.testing.kubernetes.default_cluster import Cluster, default_cluster, environment_for
+from pyetcd.testing.kubernetes.garbage_collector import has_collector_started, is_collector_enabled
 from pyetcd.testing.kubernetes.late_writes import RemovedObjects
 from pyetcd.testing.kubernetes.manifests import Manifest, apply_manifests, keys_of, read_manifests
 from pyetcd.testing.kubernetes.operator_process import Operator, OperatorProcess
@@ -144,6 +146,7 @@ class ControlPlane:
         self.has_controller_manager = controller_manager
         self._removed = RemovedObjects() if manager else None
         self._saved: Objects = {}
+        self._manager_crds: set[bytes] = set()  # when the controller manager last started
         self._resources: set[Resource] = set()
         self._checkpoints: list[Checkpoint] = []
         self._loaded: list[Manifest] = []  # since the last reset or checkpoint
@@ -174,9 +177,9 @@ class ControlPlane:
             self._apply(self._manifests)
             if self._manager is not None:
                 started.callback(self._manager.close)
-                self._manager.launch()
+                self._relaunch_manager()
                 wait_until(self._manager_is_ready, "the controller manager to create its objects")
-            self._save(CHECKPOINT_SECONDS)
+            self._save(self._settle(CHECKPOINT_SECONDS))
             self._running, self._process = started.pop_all(), os.getpid()
         return self
 
@@ -268,14 +271,15 @@ class ControlPlane:
         self._check_running()
         self._proxies.test_writes.wait_until_open()
         if self._apply(read_manifests(map(Path, paths))) and self._manager is not None:
-            self._manager.kill()  # A running garbage collector takes up to 30 seconds to notice a new resource.
-            self._manager.launch()
+            self._relaunch_manager()
 
     def checkpoint(self, timeout: float = CHECKPOINT_SECONDS) -> Checkpoint:
         """Wait until controllers have stopped writing, and make that state the one that ``reset`` returns to.
 
+        If CRDs are new or changed, the controller manager first restarts, so that it collects their garbage.
+
         Args:
-            timeout: Maximum number of seconds to wait.
+            timeout: Maximum number of seconds to wait for the writes to stop, and also for the garbage collector.
 
         Returns:
             The checkpoint. To keep it only temporarily, use it in a ``with`` statement, or call its ``end`` method.
@@ -285,7 +289,11 @@ class ControlPlane:
         """
         self._check_running()
         objects, resources = self._saved, self._resources
-        self._save(timeout)
+        current = self._settle(timeout)
+        if _crds(current) - _crds(objects) and self._manager is not None and is_collector_enabled(self._manager.flags):
+            self._update_garbage_collector(self._manager, current, timeout)
+            current = self._settle(timeout)
+        self._save(current)
         # An object that was loaded again without a change must outlast the checkpoint that first saved it.
         keys = [*differences(objects, self._saved), *keys_of(self._loaded, self._resources)]
         replaced = {key: objects.get(key) for key in keys + api_services_of(keys, self._saved)}
@@ -332,7 +340,7 @@ class ControlPlane:
                 quiet = min(2 * quiet, _SETTLED_SECONDS)
         finally:
             if self._manager is not None and not _is_running(self._manager):
-                self._manager.launch()
+                self._relaunch_manager()
         for message in unused:
             warnings.warn(message, ControlPlaneWarning, stacklevel=2)
         return _names(undone)
@@ -379,7 +387,22 @@ class ControlPlane:
         if any(key.startswith(CRDS) for key in revisions):
             wait_until(lambda: set(self._api.resources()) == self._resources, "discovery to match the checkpoint")
 
-    def _save(self, timeout: float) -> None:
+    def _relaunch_manager(self) -> None:
+        """Start a new process, because a running garbage collector takes up to 30 seconds to notice a resource."""
+        assert self._manager is not None
+        self._manager.kill()
+        self._manager_crds = _crds(self.etcd._on_member(read_objects))
+        self._manager.launch()
+
+    def _update_garbage_collector(self, manager: Program, current: Objects, timeout: float) -> None:
+        if _crds(current) - self._manager_crds:
+            self._relaunch_manager()
+        poll(lambda: has_collector_started(manager) or not _is_running(manager), timeout, 0.05)
+
+    def _save(self, objects: Objects) -> None:
+        self._saved, self._resources = objects, set(self._api.resources())
+
+    def _settle(self, timeout: float) -> Objects:
         deadline = time.monotonic() + timeout
         before: Objects = {}
         while changed := differences(before, current := self.etcd._on_member(read_objects)):
@@ -387,7 +410,7 @@ class ControlPlane:
                 raise _still_writing("checkpoint", changed)
             before = current
             time.sleep(_SETTLED_SECONDS)
-        self._saved, self._resources = current, set(self._api.resources())
+        return current
 
     def _manager_is_ready(self) -> bool:
         assert self._manager is not None and self._manager.process is not None
@@ -410,6 +433,10 @@ class ControlPlane:
     def _check_running(self) -> None:
         if self._process != os.getpid():
             raise RuntimeError("the control plane is not running in this process; start it first")
+
+
+def _crds(objects: Objects) -> set[bytes]:
+    return {kv for key, kv in objects.items() if key.startswith(CRDS)}
 
 
 def _is_running(program: Program) -> bool:

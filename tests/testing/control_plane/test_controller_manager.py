@@ -1,9 +1,11 @@
 """The controller manager does its work, and leaves nothing behind after a reset."""
 
 import pytest
+import yaml
 
+from pyetcd.testing.kubernetes.garbage_collector import has_collector_started, is_collector_enabled
 from tests.clusters.cluster import eventually
-from tests.testing.control_plane.planes import POD, WORKLOAD, create, manifest, names
+from tests.testing.control_plane.planes import CRD_FILE, POD, WORKLOAD, create, manifest, names
 
 pytestmark = pytest.mark.all
 OPTIONS = {"controller_manager": True}
@@ -23,6 +25,32 @@ def test_deleted_namespace_and_dependents_of_a_deleted_custom_resource_disappear
     api("Namespace").delete("a")
     api("Greeting", "example.org/v1").delete("a", "default")
     assert eventually(lambda: "a" not in names(api("Secret")) + names(api("Namespace")))
+
+
+def test_checkpoint_restarts_the_garbage_collector_only_for_a_new_crd(plane, api):
+    first = plane._manager.process
+    create(api, yaml.safe_load(CRD_FILE.read_text().replace("example.org", "example.com")))
+    with plane.checkpoint(200):
+        assert (second := plane._manager.process) is not first and has_collector_started(plane._manager)
+        with plane.checkpoint():
+            assert plane._manager.process is second
+        create(api, manifest("Secret", metadata=owned_by(create(api, manifest("Greeting", "example.com/v1")))))
+        api("Greeting", "example.com/v1").delete("a", "default")
+        assert eventually(lambda: not names(api("Secret")))
+
+
+@pytest.mark.parametrize(
+    ("flags", "expected"),
+    [
+        ("--controllers=*,-job", True),
+        ("--controllers garbage-collector-controller", True),
+        ("--controllers=*,-garbagecollector", False),
+        ("--controllers=namespace", False),
+        ("--enable-garbage-collector=false", False),
+    ],
+)
+def test_flags_decide_whether_the_garbage_collector_is_enabled(flags, expected):
+    assert is_collector_enabled(flags.split()) == expected
 
 
 def test_dependent_is_rejected_after_a_reset_has_removed_its_owner(plane, api):
