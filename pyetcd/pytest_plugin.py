@@ -37,6 +37,9 @@ OPTIONS = {
     ),
 }
 """The metavariable and the help text of each option."""
+FLAGS_WITH_VALUE = {"--explore-variant", "--explore-limit"} | {
+    f"--{prefix}-{name}" for prefix in ("etcd", "pyetcd") for name in OPTIONS
+}
 OPTIONS_PLUGIN = "pyetcd-options"
 SCOPES_PLUGIN = "pyetcd-scopes"
 EXPLORATION_PLUGIN = "pyetcd-exploration"
@@ -129,16 +132,21 @@ class ClusterIsolation:
     """Applies the setting ``control_plane_isolation``, and prints the notices of a run without that setting."""
 
     def __init__(self) -> None:
-        self._is_applied = False
+        self._is_applied = self._is_loaded_early = False
+        self._redirected_tests: set[str] = set()
         self._notices: dict[str, None] = {}
 
     @pytest.hookimpl(hookwrapper=True, tryfirst=True)
     def pytest_load_initial_conftests(self, early_config: pytest.Config) -> Iterator[None]:
+        self._is_loaded_early = True
+        _check_option_values(early_config)
         self._apply(early_config)
         yield
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_configure(self, config: pytest.Config) -> None:
+        if not self._is_loaded_early:
+            _check_option_values(config)
         if _is_isolated(config) and not self._is_applied:
             raise pytest.UsageError(
                 f"{SETTING} cannot protect conftest.py, because pyetcd's plugin was loaded too late. "
@@ -154,10 +162,26 @@ class ClusterIsolation:
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         self._notices |= dict.fromkeys(getattr(report, "pyetcd_notices", ()))
+        if getattr(report, "pyetcd_redirected", False):
+            self._redirected_tests.add(report.nodeid)
 
     def pytest_terminal_summary(self, terminalreporter: Any) -> None:
         for notice in self._notices:
             terminalreporter.write_line(f"pyetcd: {notice}", yellow=True)
+        if self._redirected_tests:
+            heading = (
+                "pyetcd: these tests were redirected to a control plane that they did not request. "
+                "If they need your cluster, run them separately:"
+            )
+            terminalreporter.write_line("\n  ".join([heading, *sorted(self._redirected_tests)]), yellow=True)
+
+
+def _check_option_values(config: pytest.Config) -> None:
+    given = " ".join([os.environ.get("PYTEST_ADDOPTS", ""), *map(str, config.invocation_params.args)])
+    if not _is_isolated(config) and any(each in given for each in ("@", *FLAGS_WITH_VALUE)):  # @FILE has arguments.
+        from pyetcd_entry.hidden_setting import check_setting_is_not_hidden
+
+        check_setting_is_not_hidden(config, FLAGS_WITH_VALUE)
 
 
 def _is_isolated(config: pytest.Config) -> bool:
@@ -465,11 +489,8 @@ def pytest_collection_finish(session: pytest.Session) -> None:
 
     In ``pytest_collection_modifyitems``, options such as ``--failed-first`` would change the order again.
     """
-    if not _is_isolated(session.config) and (wide := _wide_tests(session)):
-        start = session.items.index(wide[0])
-        session.items[start:] = sorted(session.items[start:], key=_uses_control_plane)
     if any(map(_uses_control_plane, session.items)):
-        _wide_fixtures(session)
+        _wide_fixtures(session).reorder(session.items)
 
 
 def _uses_control_plane(test: object, fixtures: tuple[str, ...] = ("control_plane", *WIDE_FIXTURES)) -> bool:
@@ -483,8 +504,7 @@ def _wide_fixtures(session: pytest.Session) -> Any:
 
     plugins = session.config.pluginmanager
     if not plugins.has_plugin(SCOPES_PLUGIN):
-        others = (each for each in session.items if not _uses_control_plane(each))
-        scopes = WideFixtures(others, _wide_tests(session), _is_isolated(session.config))
+        scopes = WideFixtures(session.items, _uses_control_plane, _wide_tests(session), _is_isolated(session.config))
         plugins.register(scopes, SCOPES_PLUGIN)
     return plugins.get_plugin(SCOPES_PLUGIN)
 

@@ -49,6 +49,20 @@ def test_first(control_plane_session): note("first")
 def test_other(own): note("other")
 def test_second(control_plane_session): note("second")
 """
+STEPS = """
+import pytest
+
+@pytest.fixture(scope="class")
+def steps(): return []
+
+class TestSteps:
+    def test_before(self, steps): steps.append(1)
+    def test_wide(self, steps, control_plane_session): steps.append(2)
+    def test_after(self, steps): assert steps == [1, 2]
+    @pytest.mark.skip
+    def test_skipped(self): ...
+    def test_dynamic(self, request): request.getfixturevalue("control_plane_session")
+"""
 CLIENTS = """
 import lightkube, pytest
 from kubernetes import client, config
@@ -111,6 +125,23 @@ def test_without_isolation_other_tests_run_first_and_the_redirection_spans_the_r
     assert moments["first"] == moments["second"] == "plane" and (workers or moments["between"] == "plane")
     (line,) = [line for line in output.splitlines() if "production" in line]
     assert "control_plane_isolation = true" in line
+
+
+def test_order_is_kept_without_a_notice_if_the_user_has_no_cluster(tmp_path, monkeypatch):
+    (tmp_path / "own").unlink()
+    monkeypatch.delenv("KUBERNETES_SERVICE_HOST", raising=False)
+    output, moments = run_suite(tmp_path)
+    assert list(moments) == ["import", "first", "other", "between", "second", "cleanup", "exit"]
+    assert "pyetcd:" not in output
+
+
+@pytest.mark.parametrize("workers", [0, pytest.param(1, marks=pytest.mark.all)])
+def test_class_keeps_its_order_and_fixtures_and_the_summary_names_the_redirected_test(tmp_path, workers):
+    (tmp_path / "conftest.py").write_text(CONFTEST)
+    (tmp_path / "test_a.py").write_text(STEPS)
+    output = run_pytest(tmp_path, f"-n{workers}")
+    assert "4 passed" in output and "the fixture steps started with your cluster" in output, output
+    assert [each for each in output.split() if "::" in each] == ["test_a.py::TestSteps::test_after"]
 
 
 def test_other_tests_keep_the_users_cluster_with_failed_first(tmp_path):
