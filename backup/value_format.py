@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from difflib import SequenceMatcher
 
+from .kubernetes.compression import decompress
 from .kubernetes.object_format import is_object, yaml_lines
 from .kubernetes.protobuf_objects import MAGIC, decode_object
 
@@ -42,6 +43,10 @@ def format_value(key: bytes, value: bytes, *, show_secrets: bool = False) -> lis
     """
     if is_secret(key) and not show_secrets:
         return [HIDDEN]
+    try:
+        value = decompress(value)
+    except ValueError as error:
+        return [f"({len(value)} bytes: {error})"]
     if value.startswith(MAGIC):
         with suppress(ValueError, RecursionError):
             return [escape_unprintable(line) for line in yaml_lines(decode_object(value, keep_unknown=True).fields)]

@@ -19,6 +19,7 @@ from ..change_file_order import Segment, list_segments
 from ..file_names import BaseSnapshot
 from ..key_history import HistoryReader
 from ..key_index import RowReader, build_index, read_index
+from .compression import decompress
 from .key_layout import IGNORED, SYSTEM_NAMESPACE, container_paths
 from .object_format import is_object
 from .protobuf_objects import MAGIC, has_deletion_timestamp
@@ -127,6 +128,7 @@ class DeletionStarts:
                 from .encryption import decrypt  # The history command does not need the cryptography package.
 
                 value = decrypt(kv.key, value, self._encryption_keys)
+            value = decompress(value)
             if value.startswith(MAGIC):
                 return has_deletion_timestamp(value)
             fields = json.loads(value) if b'"deletionTimestamp"' in value else {}

@@ -14,6 +14,7 @@ from functools import cached_property
 from typing import NamedTuple
 
 from ..errors import BackupError
+from ..kubernetes.compression import decompress
 from ..kubernetes.encryption import EncryptionKeys, decrypt
 from ..kubernetes.key_layout import CLAIMS, DEFINITIONS, IGNORED, NAMESPACES, SYSTEM_NAMESPACE, VOLUMES
 from ..kubernetes.object_format import is_object
@@ -243,6 +244,7 @@ def _parse(value: bytes) -> ArchivedObject:
 
     Raises ValueError if the value is not a Kubernetes object, or if pyetcd has no schema for a top-level field.
     """
+    value = decompress(value)
     try:
         fields, unknown = decode_object(value) if value.startswith(MAGIC) else (json.loads(value), [])
     except (ValueError, RecursionError):

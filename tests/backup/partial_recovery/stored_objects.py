@@ -1,7 +1,9 @@
 """Build Kubernetes objects in the forms in which an API server stores them in etcd."""
 
 import json
+import zlib
 
+import google_crc32c
 from pyetcd.backup.kubernetes.protobuf_objects import MAGIC
 
 from pyetcd.pb.varint import varint
@@ -21,6 +23,15 @@ def message(*fields):
 
 def as_protobuf(api_version, kind, *fields):
     return MAGIC + message((1, message((1, api_version), (2, kind))), (2, message(*fields)))
+
+
+def compressed(value):
+    return with_compression_header(1, varint(len(value)) + zlib.compress(value, wbits=-15))
+
+
+def with_compression_header(algorithm, data):
+    head = b"\0k8s" + bytes([algorithm])
+    return head + google_crc32c.value(head + data).to_bytes(4, "little") + data
 
 
 def as_json(api_version, kind, name, namespace="", owner="", **fields):

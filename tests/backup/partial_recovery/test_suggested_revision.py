@@ -13,7 +13,7 @@ from pyetcd.backup.kubernetes.deletion_start import DeletionStarts
 from pyetcd.cli.backup import partial_recovery
 from pyetcd.cli.main import main
 from pyetcd.server.datadir.state_at_revision import key_rows
-from tests.backup.partial_recovery.stored_objects import as_protobuf, message
+from tests.backup.partial_recovery.stored_objects import as_protobuf, compressed, message
 from tests.backup.recorded import Recording, Source
 
 KEY, SHOP = b"/registry/configmaps/shop/a", b"/registry/namespaces/shop"
@@ -107,9 +107,10 @@ def test_corrupt_snapshot_before_the_time_range_causes_only_a_warning(archive, c
     assert "--revision 3" in output.out and "ignore Kubernetes finalizers" in output.err
 
 
-def test_deletion_of_an_encrypted_object_is_found_with_its_encryption_key(archive):
+@pytest.mark.parametrize("encode", [bytes, compressed])
+def test_deletion_of_an_encrypted_object_is_found_with_its_encryption_key(archive, encode):
     prefix, secret, nonce = b"k8s:enc:aesgcm:v1:a:", bytes(32), bytes(12)
-    writes = [(KEY, prefix + nonce + AESGCM(secret).encrypt(nonce, value, KEY)) for value in (LIVE, ENDING)]
+    writes = [(KEY, prefix + nonce + AESGCM(secret).encrypt(nonce, encode(value), KEY)) for value in (LIVE, ENDING)]
     starts = DeletionStarts(Archive(record(archive, writes).storage), key_rows, 1, None, [(prefix, secret)])
     assert starts.revisions_before([(KEY, 4)]) == [3]
 
