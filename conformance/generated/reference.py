@@ -31,6 +31,7 @@ from .boundary_values import BoundaryValues, ObservedStore
 from .connection_moves import IDLE_SECONDS
 from .sequences import GeneratedCase
 
+COMPACT = "KV.Compact"
 FLAGS = ("--unsafe-no-fsync", "--log-level=error", "--bcrypt-cost=4")
 
 
@@ -74,8 +75,13 @@ def reference_server() -> ReusedServer:
     return ReusedServer(shlex.join([*PYETCD, *FLAGS]), cleared)
 
 
-def record_sequence(case: GeneratedCase, reference: ReusedServer) -> tuple[GeneratedCase, list[int]]:
+def record_sequence(
+    case: GeneratedCase, reference: ReusedServer, compacts: bool = True
+) -> tuple[GeneratedCase, list[int]]:
     """Return the case with its steps and expected responses, and the index of each step's move.
+
+    Unless ``compacts`` is true, compactions are not sent and get no response. The moves still choose their revisions
+    around them, so that a baseline finds the same requests.
 
     Raises NotReady or grpc.RpcError if the reference server fails.
     """
@@ -87,7 +93,8 @@ def record_sequence(case: GeneratedCase, reference: ReusedServer) -> tuple[Gener
             for text in move(BoundaryValues(Random(seed), store, case.keys)):
                 (step,) = parse_lines([text])
                 step.line = len(steps) + 1
-                if step.seconds < IDLE_SECONDS and (result := runner.step(step)):  # Idle time changes no response.
+                is_idle = step.seconds >= IDLE_SECONDS  # Idle time changes no response.
+                if not is_idle and (compacts or step.method != COMPACT) and (result := runner.step(step)):
                     kind, actual = runner.response_type(step), result.actual
                     responses = tuple(normalize(each, kind, session.mapping) for each in actual.responses)
                     step.outcome = Outcome(responses, actual.status)

@@ -20,13 +20,13 @@ from ..differential.shrink import Blocks, shrink
 from ..execution.runner import CaseResult, run_case
 from ..execution.step_runner import StepResult, shorten
 from ..report.causes import by_cause
-from ..skip_reasons import NEEDS_MANAGED_SERVER, NEEDS_REFERENCE, NOT_USED_BY_KUBERNETES
+from ..skip_reasons import MAY_BE_PROXY, NEEDS_MANAGED_SERVER, NEEDS_REFERENCE, NOT_USED_BY_KUBERNETES
 from ..targets.target import ManagedTarget, RemoteTarget, Target
 from ..wire.client import describe_error
 from ..wire.probe_endpoint import CannotTest
 from . import full_moves, kubernetes_moves
 from .connection_moves import idle_connection
-from .reference import ReusedServer, record_sequence, reference_server
+from .reference import COMPACT, ReusedServer, record_sequence, reference_server
 from .sequences import GeneratedCase
 
 SHRINK_ATTEMPTS, SHRINK_SECONDS = 150, 20.0
@@ -41,6 +41,9 @@ class SequenceRunner:
 
     def __init__(self, target: Target, kubernetes: bool) -> None:
         self._target, self._kubernetes = target, kubernetes
+        self._compacts = not (
+            isinstance(target, RemoteTarget) and target.external and target.external.preflight.may_be_proxy
+        )
         self._reference = reference_server()
         self._origins: dict[str, list[int]] = {}
         self._recorder = ThreadPoolExecutor(1)  # Only this thread uses the reference server.
@@ -53,7 +56,10 @@ class SequenceRunner:
     def prepare(self, case: GeneratedCase) -> None:
         """Start to get the expected responses in the background, while other cases run."""
         if not self._skip_reason(case):
-            self._prepared[case.name] = self._recorder.submit(record_sequence, case, self._reference)
+            self._prepared[case.name] = self._record(case)
+
+    def _record(self, case: GeneratedCase) -> Future[tuple[GeneratedCase, list[int]]]:
+        return self._recorder.submit(record_sequence, case, self._reference, self._compacts)
 
     def run(self, case: GeneratedCase) -> CaseResult:
         if reason := self._skip_reason(case):
@@ -71,7 +77,7 @@ class SequenceRunner:
     def _run_on(
         self, target: Target, case: GeneratedCase, omitted: Container[int] = ()
     ) -> tuple[CaseResult, list[int]]:
-        recording = self._prepared.pop(case.name, None) or self._recorder.submit(record_sequence, case, self._reference)
+        recording = self._prepared.pop(case.name, None) or self._record(case)
         try:
             case, origins = recording.result()
         except (NotReady, grpc.RpcError) as error:
@@ -80,10 +86,13 @@ class SequenceRunner:
                 f"the temporary pyetcd server that provides the expected responses failed: {reason}. "
                 "Try again, or pass --skip generated"
             ) from None
-        case.steps = [step for step in case.steps if step.line not in omitted]
+        unsafe = {step.line for step in case.steps if step.method == COMPACT and not self._compacts}
+        case.steps = [step for step in case.steps if step.line not in omitted and step.line not in unsafe]
         if isinstance(target, RemoteTarget) and target.external and not target.external.preflight.is_single_node:
             case.steps = list(map(_linearizable, case.steps))
         result = run_case(case, target, kubernetes=self._kubernetes, review=_review)
+        if unsafe and not result.skip_reason:
+            result.skip_counts[MAY_BE_PROXY] += len(unsafe)
         for each in result.compared_steps:  # Reports do not need large values.
             assert each.comparison and each.comparison.normalized and each.step.outcome
             outcomes = each.step.outcome, each.actual, each.comparison.normalized
@@ -156,7 +165,7 @@ def _vary(case: GeneratedCase, seed: int) -> GeneratedCase:
 
 
 def _requests_until(result: CaseResult, failed: StepResult) -> int:
-    return sum(len(step.numbers) or 1 for step in result.case.steps[: failed.step.line])
+    return sum(len(step.numbers) or 1 for step in result.case.steps if step.line <= failed.step.line)
 
 
 def _is_unrelated_read(step: Step, failed: Step) -> bool:

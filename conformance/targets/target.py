@@ -208,7 +208,7 @@ class RemoteTarget:
         Raises CannotTest if the server has an active alarm, or if it contains data and ``allow_dirty`` is false.
         """
         found = run_preflight(self.address, self.credentials or PLAIN, self.login)
-        found = replace(found, is_dedicated=self.is_dedicated)
+        found = replace(found, is_dedicated=self.is_dedicated, allow_dirty=allow_dirty)
         if found.baseline.alarms:
             raise CannotTest(
                 f"{self.address} has an active alarm ({', '.join(found.baseline.alarms)}). Fix its cause, and then "
@@ -228,7 +228,7 @@ class RemoteTarget:
                 f"the store at {self.address} is not empty ({found.baseline.contents}){keys and f': {keys}'}. "
                 "Use an empty server, or pass --allow-dirty to delete all its keys and leases"
             )
-        self.external = ExternalServer(found, allow_dirty)
+        self.external = ExternalServer(found)
         return found.probe
 
     def session(self, case: Case) -> Session:

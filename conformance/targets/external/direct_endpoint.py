@@ -11,15 +11,15 @@ _LOCAL_HOSTS = ("localhost", "127.0.0.1", "::1", "0.0.0.0", "::")
 
 
 def shows_whole_cluster(address: str, probe: Probe) -> bool:
-    """Return whether the responding member advertises ``address``, or has never stored a key.
+    """Return whether the responding member advertises ``address``.
 
-    All namespaces share one revision. etcd's gRPC proxy lists itself as a member, but without an ID or a peer URL.
+    The result must not depend on anything that a run changes, such as the revision.
+    etcd's gRPC proxy lists itself as a member, but without an ID or a peer URL.
     """
-    is_new = probe.mapping.revision == 0
     for member in probe.members:
         if probe.mapping.member_id == member.ID and member.peerURLs:
-            return is_new or _location(address) in map(_location, member.clientURLs)
-    return is_new and not probe.members
+            return _location(address) in map(_location, member.clientURLs)
+    return False
 
 
 def _location(url: str) -> object:

@@ -37,6 +37,7 @@ class Preflight:
     - ``credentials`` are the credentials for all further requests.
     - ``user`` is the user that sends the requests, and is empty if authentication is disabled.
     - ``is_dedicated`` is the user's statement that nobody else uses the cluster.
+    - ``allow_dirty`` is the user's statement that the store can have data.
     """
 
     address: str
@@ -45,6 +46,7 @@ class Preflight:
     credentials: Credentials
     user: str
     is_dedicated: bool = False
+    allow_dirty: bool = False
 
     @property
     def may_be_proxy(self) -> bool:
@@ -62,8 +64,10 @@ class Preflight:
 
     @property
     def unused(self) -> bool:
-        """Whether the server appears unused, which means that it is a single node with no keys, leases or users."""
-        return self.is_single_node and not (self.may_be_proxy or self.has_users or self.baseline.contents)
+        """Whether the server is a single node without users, and nothing suggests that it has other clients."""
+        # The option counts as data, because the first run empties the store and the next must select the same tests.
+        has_clients = (self.allow_dirty or self.baseline.contents) and not self.is_dedicated
+        return self.is_single_node and not (self.may_be_proxy or self.has_users or has_clients)
 
     @property
     def unix(self) -> bool:

@@ -55,8 +55,7 @@ class ExternalServer:
     state before the test.
     """
 
-    def __init__(self, preflight: Preflight, allow_dirty: bool = False) -> None:
-        self._allow_dirty = allow_dirty
+    def __init__(self, preflight: Preflight) -> None:
         self.preflight = preflight
         self._baseline = replace(preflight.baseline, keys=0, leases={})
         self._passwords: list[str] = []  # the passwords that cases have set for root
@@ -92,7 +91,7 @@ class ExternalServer:
         self._needs_cleanup = True  # set first, because emptying the store also writes and can be interrupted
         if may_delete_all:
             empty_store(channel)
-        elif (listed := separate_cases(channel)) != [SEPARATOR] and not (self._begun or self._allow_dirty):
+        elif (listed := separate_cases(channel)) != [SEPARATOR] and not (self._begun or self.preflight.allow_dirty):
             raise ServerInUse(
                 f"cannot confirm that the store at {self.preflight.address} is empty: after one put, the server listed "
                 f"{format_keys(listed) or 'no keys'}. Use --server, or pass --allow-dirty if all keys may be deleted"

@@ -27,7 +27,7 @@ def etcd_with(*bugs):
 def conformance(bugs, *arguments):
     """Return the exit status of a ``pyetcd conformance`` command."""
     with etcd_with(*bugs) as url:
-        return main([*arguments, f"--endpoint={url}"])
+        return main([*arguments, f"--endpoint={url}", "--dedicated-cluster"])
 
 
 def record(folder):
