@@ -55,7 +55,7 @@ class Restart:
             try:
                 self._drain_webhooks()
             finally:
-                blockingCallFromThread(self._reactor, self._disconnect)  # type: ignore[no-untyped-call]
+                blockingCallFromThread(self._reactor, self._disconnect)
             for operator in self._operators:
                 operator.crash()
         finally:
