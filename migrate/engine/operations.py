@@ -14,6 +14,8 @@ MAX_OPS = 128  # the default of --max-txn-ops
 MAX_GUARDED_KEYS = MAX_OPS - 2  # The same limit applies to comparisons, two of which check the order and the cluster.
 TOP_OPS = 4  # The most operations or comparisons at the top of a nested transaction.
 MAX_BYTES = 1 << 20
+MERGED_BYTES = MAX_BYTES // 8  # Several merged transactions fit in the window.
+OWN_KEYS = b"pyetcd/migrate/", b"pyetcd/migrate0"  # A cutover first creates its lock in this range.
 
 
 def put(key: bytes, value: bytes = b"", lease: int = 0) -> rpc.RequestOp:
@@ -29,12 +31,17 @@ def unchanged_since(key: bytes, revision: int) -> rpc.Compare:
     return rpc.Compare(result=rpc.Compare.LESS, target=rpc.Compare.MOD, key=key, mod_revision=revision + 1)
 
 
-def exists(key: bytes) -> list[rpc.Compare]:
-    """Return a comparison that fails if the key is missing, or no comparison for b"".
+def fails_when_late(existing: bytes, revision: int) -> rpc.Compare:
+    """Return a comparison for a transaction that is sent at ``revision``, and that changes the key ``existing``.
 
-    Together with ``unchanged_since``, it never holds again after the key's next change.
+    It requires that key to exist, which together with ``unchanged_since`` never holds again after the key's next
+    change. Without such a key, it requires that no cutover has begun, because etcd cannot compare the revision itself.
     """
-    return [rpc.Compare(result=rpc.Compare.GREATER, target=rpc.Compare.VERSION, key=key, version=0)] if key else []
+    if existing:
+        return rpc.Compare(result=rpc.Compare.GREATER, target=rpc.Compare.VERSION, key=existing, version=0)
+    no_cutover = unchanged_since(OWN_KEYS[0], revision)
+    no_cutover.range_end = OWN_KEYS[1]
+    return no_cutover
 
 
 def is_put(operation: rpc.RequestOp) -> bool:
@@ -76,14 +83,16 @@ def merge_transactions(history: History) -> Iterator[tuple[int, Changes]]:
     batch: list[tuple[bool, bytes]] = []
     deleted: set[bytes] = set()
     leases: set[int] = set()
-    last = 0
+    last = size = 0
     for revision, changes in history:
         kvs = [(is_deleted, kvpb.KeyValue.FromString(body)) for is_deleted, body in changes]
         new_leases = {kv.lease for _, kv in kvs if kv.lease and kv.create_revision == kv.mod_revision}
         loses_order = len(leases | new_leases) > 1 or any(kv.key in deleted for _, kv in kvs)
-        if batch and (loses_order or len(batch) + len(changes) > MAX_GUARDED_KEYS):
+        added = sum(len(body) for _, body in changes)
+        if batch and (loses_order or len(batch) + len(changes) > MAX_GUARDED_KEYS or size + added > MERGED_BYTES):
             yield last, batch
-            batch, deleted, leases = [], set(), set()
+            batch, deleted, leases, size = [], set(), set(), 0
+        size += added
         batch += changes
         deleted.update(kv.key for is_deleted, kv in kvs if is_deleted)
         leases |= new_leases

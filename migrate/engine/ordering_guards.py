@@ -17,15 +17,13 @@ from .operations import (
     MAX_GUARDED_KEYS,
     MAX_OPS,
     as_operations,
-    exists,
+    fails_when_late,
     is_put,
     operation_key,
     unchanged_since,
 )
 from .origin import Changes
 from .target_writer import Guards
-
-OWN_KEYS = b"pyetcd/migrate/", b"pyetcd/migrate0"  # A cutover first creates its lock in this range.
 
 
 class PendingTxn(NamedTuple):
@@ -76,13 +74,12 @@ def make_pending_txn(revision: int, changes: Changes) -> PendingTxn:
 def expiring_guards(txn: PendingTxn, likely_to_change: Iterable[bytes], others: Guards) -> Guards:
     """Return comparisons that fail if the request arrives after its revision, as far as ``others`` leave room.
 
-    etcd cannot compare the cluster's revision, and a deleted key looks like a key that never existed. A transaction
-    that only creates keys therefore relies on a later change of some other key.
+    A deleted key looks like a key that never existed, so a transaction that only creates keys relies on a later change
+    of some other key.
     """
-    guards = exists(txn.existing)
-    if not guards:
-        guards = [unchanged_since(key, txn.revision - 1) for key in (OWN_KEYS[0], *likely_to_change) if key]
-        guards[0].range_end = OWN_KEYS[1]
+    guards = [fails_when_late(txn.existing, txn.revision - 1)]
+    if not txn.existing:
+        guards += [unchanged_since(key, txn.revision - 1) for key in likely_to_change if key]
     return guards[: MAX_OPS - len(others)]
 
 

@@ -14,7 +14,7 @@ from itertools import takewhile
 
 from pyetcd.pb import rpc_pb2 as rpc
 
-from .operations import delete, exists, merge_transactions, operation_key, put, unchanged_since
+from .operations import delete, fails_when_late, merge_transactions, operation_key, put, unchanged_since
 from .ordering_guards import PendingTxn, make_pending_txn
 from .origin import History, read_key
 from .target_writer import Guards, TargetWriter
@@ -59,7 +59,7 @@ class NumberedOrder:
         ]
         if number:
             return [rpc.Compare(target=rpc.Compare.VALUE, key=self._key, value=self.marks[number - 1]), *unchanged]
-        return [*self._writer.identity_guards(), *exists(existing), *unchanged]
+        return [*self._writer.identity_guards(), fails_when_late(existing, ownership.revision), *unchanged]
 
     def is_expected(self, number: int, revision: int) -> bool:
         return True

@@ -21,7 +21,7 @@ from pyetcd.remote_cluster.errors import UnexpectedWrite, WriteOutcomeUnknown
 from ..compare.diff import format_key
 from ..errors import MigrateError
 from .leases import LeaseReplicator
-from .operations import MAX_GUARDED_KEYS, exists, is_put, nest, operation_key
+from .operations import MAX_GUARDED_KEYS, fails_when_late, is_put, nest, operation_key
 from .ownership import Ownership
 from .write_connection import WriteConnection
 
@@ -97,10 +97,10 @@ class TargetWriter:
             self.ownership.audit()
         saved = self.ownership.save_foreign_values(keys)
         guarded = keys if len(keys) <= MAX_GUARDED_KEYS else [key for key in keys if key == existing]
-        if attempt < GUARDED_ATTEMPTS and guarded:
+        if attempt < GUARDED_ATTEMPTS:
             unchanged = [self.ownership.guard(key, saved.get(key, 0)) for key in guarded]
             with suppress(TooLarge):  # The guards are no reason to split a transaction.
-                self.write_atomically(operations, [*exists(existing), *unchanged])
+                self.write_atomically(operations, [fails_when_late(existing, self.ownership.revision), *unchanged])
                 return
         self.write_atomically(operations)
 

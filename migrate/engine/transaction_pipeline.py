@@ -23,7 +23,7 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.client import TXN
 
 from .large_deletions import write_in_one_revision
-from .operations import MAX_BYTES, exists, is_put, operation_key, unchanged_since
+from .operations import MAX_BYTES, fails_when_late, is_put, operation_key, unchanged_since
 from .ordering_guards import GuardedTxn, PendingTxn, add_guards, expiring_guards, make_pending_txn
 from .origin import History
 from .target_writer import Guards, TargetWriter, is_rejection, raise_first_error
@@ -142,7 +142,7 @@ class LockstepWriter:
             if not waiting or waiting[0] is not txn:
                 return
         key = txn.existing or operation_key(max(txn.operations, key=is_put))
-        not_applied = [unchanged_since(key, txn.revision - 1), *exists(txn.existing)]
+        not_applied = [unchanged_since(key, txn.revision - 1), fails_when_late(txn.existing, txn.revision - 1)]
         if self._writer.ownership.read_revision() >= txn.revision:  # One guard cannot protect all its keys.
             return
         yield write_in_one_revision(self._writer, txn.operations, not_applied) if txn.is_exact else 0

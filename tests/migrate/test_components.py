@@ -176,6 +176,11 @@ def test_batching_keeps_transactions_in_order_and_never_splits_one_across_batche
     assert not changes or groups[-1][0] == changes[-1][0]
 
 
+def test_batches_of_large_values_stay_small_enough_to_be_pipelined():
+    body = kv.KeyValue(key=b"k", value=bytes(30_000)).SerializeToString()
+    assert {len(each) for _, each in merge_transactions([(n, [(False, body)]) for n in range(100)])} == {4}
+
+
 def test_plan_command_reports_each_endpoint_once_if_the_source_cluster_is_unreachable(tmp_path: Path) -> None:
     """An unreachable member is not asked for leases, because those requests would block for minutes."""
     source = ClusterClient(["127.0.0.1:9", "127.0.0.1:10"])

@@ -9,9 +9,11 @@ from typing import Any
 from pyetcd.remote_cluster.client import RETRY_SECONDS
 from pyetcd.remote_cluster.recent_errors import EXPECTED_ERRORS
 
+from ...compare.diff import format_key
 from ...engine.abandoned_writes import AbandonedWrites
 from ...engine.leases import renew_leases
-from ...engine.silent_members import describe_silent_members
+from ...engine.revision_floor import PADDING_KEY
+from ...engine.silent_members import describe_silent_members, poll_silent_members
 from ...errors import MigrateError
 from ...formatting import capitalize_first
 from ...state.state_file import StateFile
@@ -86,6 +88,7 @@ def _promote_running(link: Link) -> dict[str, Any]:
     try:
         engine.stop()
         link.target.fence.remove()
+        engine.destination.delete_padding_key()
         report = _commit(link.state_file, link)
     except Exception:
 
@@ -117,8 +120,23 @@ def _report(state_file: StateFile, link: Link | None) -> dict[str, Any]:
     ]
     if state_file.get("unmended"):
         warnings.append("A comparison of all keys had not finished, so some keys of the target may be older")
-    engine = link.engine if link else None
-    abandoned = engine.destination.ownership.abandoned if engine else AbandonedWrites(state_file.state_dir, "target")
-    warnings += map(capitalize_first, describe_silent_members(abandoned))
+    warnings += _describe_leftovers(state_file, link)
     report = {"forced": True, "revision": revision, "source_revision": seen}
     return {**report, "warnings": warnings, "old_cluster": OLD_CLUSTER}
+
+
+def _describe_leftovers(state_file: StateFile, link: Link | None) -> list[str]:
+    """Name what interrupted writes can leave in the target. A stopped move has no connection to check that."""
+    if link is not None and link.engine is not None:
+        abandoned = link.engine.destination.ownership.abandoned
+        poll_silent_members(link.target.client, abandoned)
+        return list(map(capitalize_first, describe_silent_members(abandoned)))
+    warnings = [
+        f"The move ended with unanswered writes to {each.url}, which could still arrive. Check that this URL responds "
+        "before you start the clients"
+        for each in AbandonedWrites(state_file.state_dir, "target").unanswered
+    ]
+    if not state_file.get("lockstep"):
+        key = format_key(bytes.fromhex(state_file.get("prefix_hex", "")) + PADDING_KEY)
+        warnings.append(f"If the target has the move's temporary key {key}, delete that key")
+    return warnings

@@ -11,6 +11,7 @@ from pyetcd.migrate.engine.abandoned_writes import Recipient
 from pyetcd.migrate.engine.destination import LATE_WRITE
 from pyetcd.migrate.engine.handover import review_unanswered_writes
 from pyetcd.migrate.errors import MigrateError
+from pyetcd.migrate.fencing.migration_lock import LOCK_PREFIX
 from pyetcd.migrate.switch.options import CutoverOptions
 from pyetcd.migrate.switch.streams import EngineStream
 
@@ -98,10 +99,10 @@ def test_late_update_of_a_deleted_key_fails(pair, exact):
     assert not deliver(pair, held)
 
 
-@pytest.mark.parametrize("changed", [b"old", b"pyetcd/migrate/claim/1"], ids=["busy key", "lock of a cutover"])
-def test_late_creation_fails_in_lockstep_after_a_likely_change(pair, changed):
+@pytest.mark.parametrize(("changed", "exact"), [(b"old", True), (LOCK_PREFIX, True), (LOCK_PREFIX, False)])
+def test_late_creation_fails_after_a_busy_key_has_changed_or_a_cutover_has_begun(pair, changed, exact):
     pair.here.put(b"old", b"0")
-    begin(pair, exact=True)
+    begin(pair, exact)
     pair.here.put(b"job", b"1")
     held = abandon_writes(pair)
     pair.here.put(changed, b"2")

@@ -10,7 +10,7 @@ from pyetcd.migrate.engine.target_writer import TargetWriter
 
 from pyetcd.grpc_client.pipelined_calls import CallAbandoned, PipelinedCalls
 from pyetcd.remote_cluster.errors import WriteOutcomeUnknown
-from tests.migrate.engine.test_engine import by_creation, campaign
+from tests.migrate.engine.test_engine import by_creation, campaign, contents
 from tests.migrate.engine.test_engine import pair as pair
 from tests.migrate.engine.test_late_writes import begin, waiting_changes
 
@@ -82,3 +82,12 @@ def test_run_that_ends_at_its_deadline_removes_the_padding_key(pair, monkeypatch
     count_up(pair, monkeypatch, Mock())
     assert pair.destination.position < pair.here.revision() and pair.destination.is_consistent
     assert [kv.key for kv in pair.there.get_all().kvs] == [b"counter", b"old", b"stable"]
+
+
+def test_counter_of_an_interrupted_run_is_removed_without_the_origin(pair, monkeypatch):
+    with pytest.raises(InterruptedError):
+        count_up(pair, monkeypatch, Mock(side_effect=[None, InterruptedError, *[None] * 9]))
+    assert pair.destination.padding_key in contents(pair.there)
+    monkeypatch.setattr(pair.origin, "range", None)
+    pair.destination.delete_padding_key()
+    assert pair.destination.padding_key not in contents(pair.there)
