@@ -23,6 +23,7 @@ from .differential.command import duel
 from .execution.accepted_differences import (
     FULL_PROFILE,
     KUBERNETES_PROFILE,
+    NEW_KUBERNETES,
     is_old_baseline,
     release_baseline,
     remove_accepted,
@@ -98,6 +99,9 @@ def _apply_baselines(arguments: argparse.Namespace, report: Report, release: Bas
         remove_accepted(report.results, release)
         report.reference = f"etcd {RELEASES[report.version[:3]].version}"
     baseline = Baseline([*arguments.baseline, KUBERNETES_PROFILE if arguments.kubernetes else FULL_PROFILE])
+    report.has_old_baseline = _has_old_baseline(arguments)
+    if report.covers_new_kubernetes or not arguments.baseline:
+        baseline.entries.add(NEW_KUBERNETES)
     was_tested = remove_accepted(report.results, baseline).__contains__
     report.accepted, report.fixed = baseline.accepted_count, baseline.fixed(was_tested)
     report.accepted_entries = baseline.accepted
@@ -109,18 +113,23 @@ def _run_all(
 ) -> list[CaseResult]:
     """Run all cases. Raises CannotTest if the server stops responding."""
     is_recorded_only = is_old_baseline(arguments.baseline) and not arguments.write_baseline
+    has_old_baseline = _has_old_baseline(arguments)
+
+    def is_newer_than_baseline(case: Case) -> bool:
+        return (is_recorded_only and _is_unrecorded(case)) or bool(case.kubernetes_since and has_old_baseline)
+
     for each in cases:
-        if isinstance(each, GeneratedCase) and not is_recorded_only:
+        if isinstance(each, GeneratedCase) and not is_newer_than_baseline(each):
             sequences.prepare(each)
 
     def run_one(case: Case) -> CaseResult:
+        if is_newer_than_baseline(case):
+            return CaseResult(case, skip_reason=OLD_BASELINE)
         if not _is_unrecorded(case):
             return run_case(case, target, kubernetes=arguments.kubernetes)
-        if is_recorded_only:
-            return CaseResult(case, skip_reason=OLD_BASELINE)
         if isinstance(case, GeneratedCase):
             return sequences.run(case)
-        return run_stress_case(target, arguments.seed, arguments.kubernetes)
+        return run_stress_case(target, arguments.seed, arguments.kubernetes, has_old_baseline)
 
     results: list[CaseResult] = []
     for result in _progress(terminal(), cases, run_one, arguments.jobs if target.managed else 1):
@@ -131,6 +140,10 @@ def _run_all(
             ran = sum(not one.skip_reason for one in results)
             raise CannotTest(f"the server stopped responding after {ran} cases: {result.error}")
     return results
+
+
+def _has_old_baseline(arguments: argparse.Namespace) -> bool:
+    return bool(arguments.baseline) and NEW_KUBERNETES not in arguments.baseline and not arguments.write_baseline
 
 
 def _is_unrecorded(case: Case) -> bool:

@@ -140,6 +140,15 @@ class Case:
         return self.headers.get("kubernetes", "")
 
     @property
+    def kubernetes_since(self) -> str:
+        """The Kubernetes version that added the requests of this case, or "" if all covered versions send them."""
+        return self.headers.get("since", "")
+
+    @property
+    def tests_periodic_progress(self) -> bool:
+        return any("progress-notify-interval" in flag for flag in self.flags)
+
+    @property
     def flags(self) -> list[str]:
         return self.headers.get("server", "").split()
 

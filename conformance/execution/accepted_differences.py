@@ -12,6 +12,7 @@ from ..baseline import ANY, Baseline, Entry, read_baseline
 from ..case_format.allowed_differences import without_patch_number
 from ..case_format.case_files import load_all
 from ..case_format.compare import Difference, normalize_spaces
+from ..kubernetes_versions import NEW_VERSION
 from ..wire.probe_endpoint import CannotTest
 from .runner import CaseResult
 
@@ -21,6 +22,8 @@ VARYING_FIELDS = ("bytes", "encoding", "raftAppliedIndex")
 MAX_TEXT_LENGTH = 100
 FULL_PROFILE, KUBERNETES_PROFILE = (Entry("(run)", "profile", name) for name in ("full", "kubernetes"))
 """The entries with which a baseline records the profile of the run that wrote it."""
+NEW_KUBERNETES = Entry("(run)", "kubernetes", NEW_VERSION)
+"""A baseline without this entry was written without the tests for that version."""
 
 
 def is_old_baseline(entries: Collection[Entry]) -> bool:

@@ -76,6 +76,8 @@ def _is_read(difference: Difference, result: StepResult) -> bool:
         return not (UNREAD_BY_COMPACTOR.search(where) or (where == "responses" and _succeeded(result)))
     if where.endswith("create_revision"):  # used in a put event to distinguish a create from an update
         return where.endswith(".kv.create_revision") and difference.recorded != "0"
+    if where.endswith(".prev_kv") and result.watcher and not result.watcher.options.prev_kv:
+        return False
     if result.step.kind is StepKind.EVENTS and where.endswith("events[0].prev_kv"):
         return difference.recorded != "absent"  # A server may keep the value from before the compact revision.
     if where == "header.revision":  # not read for a lease, or where etcd sends no revision

@@ -104,9 +104,11 @@ def _run_once(case: Case, target: Target, recording: bool, kubernetes: bool, rev
             result.skip_reason = NEEDS_NEW_SERVER
         else:
             result.revision_offset = session.mapping.revision
-            tests_periodic = any("progress-notify-interval" in flag for flag in case.flags)
             runner = StepRunner(
-                session, recording, skips_periodic=not (tests_periodic or recording), kubernetes=kubernetes
+                session,
+                recording,
+                skips_periodic=not (case.tests_periodic_progress or recording),
+                kubernetes=kubernetes,
             )
             _run_steps(selection.steps, runner, result, kubernetes, review)
     finally:
@@ -137,6 +139,7 @@ def _run_steps(
             result.steps.append(step_result)
             if kubernetes:
                 compare_as_kubernetes(step_result, watch_ids[step.name])
+            runner.add_watch_violations(step_result)
             if review is not None and not review(step_result):
                 result.ended_early = True
                 break

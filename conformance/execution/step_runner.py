@@ -5,27 +5,31 @@ from __future__ import annotations
 import re
 import time
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import cast
 
 import grpc
-from google.protobuf.message import Message
+from google.protobuf.message import DecodeError, Message
 from pyetcd.pb import rpc_pb2
 
 from ..case_format.case import RECORDED_KINDS, Outcome, ResponseMessage, Step, StepKind
 from ..case_format.compare import Comparison, Difference, compare, digest, normalize, sort_key
 from ..case_format.id_mapping import IdMapping, Variable
+from ..case_format.requests import WRITES
 from ..case_format.schema import Rpc, rpc_for
 from ..case_format.text_format import parse
 from ..targets.target import Session, created_by
+from ..watch_stream_checker import BROADCAST, TrackedWatcher, is_notification
 from ..wire.client import MAX_RECORDED_BYTES, Call, call_unary, close_channel, connect, to_outcome
 from ..wire.http_requests import fetch
 from ..wire.pending_watch_responses import join_events, next_response, read_events, settle
 from ..wire.snapshot_rpc import describe_snapshot
-from .watchers import BROADCAST, TrackedWatcher, Watchers, is_notification, watch_responses
+from .watchers import Watchers, watch_responses
 
 CALL_SECONDS = 20.0
 EXPECT_SECONDS = 10.0
+REVISION_SECONDS = 2.0  # A cluster without a quorum does not answer.
 _CLIENT_OPTIONS = {"timeout", "gzip", "keepalive"}
 
 
@@ -65,6 +69,7 @@ class StepRunner:
         self.lenient = lenient
         self._skips_periodic, self._kubernetes = skips_periodic, kubernetes
         self._watchers: dict[str, Watchers] = {}  # by the name of the stream
+        self._written_revision = 0
         self.mapping: IdMapping = replace(session.mapping, variables={})
         self._channels: dict[str, grpc.Channel] = {}
         self._calls: dict[str, tuple[Call, Rpc]] = {}
@@ -102,6 +107,7 @@ class StepRunner:
             return None
         assert outcome is not None
         created_by(self.session).record_response(step, outcome)
+        self._note_revision(step, outcome)
         self._capture(step, outcome)
         result = StepResult(step, self.method(step), outcome)
         if self.recording:
@@ -118,11 +124,30 @@ class StepRunner:
                 if step.captured.get(name) and not (value := self.mapping.variable_values()[name]):
                     result.comparison.differences.append(Difference(path, "a value chosen by the server", repr(value)))
             if watchers:
-                result.comparison.differences += watchers.differences
-                for first in result.comparison.differences[:1]:
-                    index = re.match(r"\[(\d+)\]", first.path)
-                    result.watcher = watchers.subject_of(outcome, int(index[1]) if index else 0)
+                _name_watcher(result, watchers)
         return result
+
+    def add_watch_violations(self, result: StepResult) -> None:
+        """Add what the checker found in the latest step, including the messages that the comparison tolerates."""
+        if result.comparison is None or not (watchers := self._watchers.get(result.step.name)):
+            return
+        is_ahead = watchers.checker.highest_revision > self._written_revision  # A lease may have expired.
+        if is_ahead and (current := self._read_revision(self._callers[result.step.name])):
+            watchers.checker.check_store_revision(current)
+        result.comparison.differences += watchers.differences(differs_already=not result.comparison.same)
+        _name_watcher(result, watchers)
+
+    def _note_revision(self, step: Step, outcome: Outcome) -> None:
+        if step.method in WRITES and outcome.responses:
+            with suppress(DecodeError):  # This message has only the header, with which every response begins.
+                header = rpc_pb2.CompactionResponse.FromString(outcome.responses[0].body or b"").header
+                self._written_revision = header.revision
+
+    def _read_revision(self, client: str) -> int:
+        """Return the store's revision, or 0 if the case prevents the read, for example with authentication."""
+        read = rpc_pb2.RangeRequest(key=b"/registry/health").SerializeToString()
+        bodies, _ = call_unary(self._channel(client), rpc_for("KV.Range"), read, [], REVISION_SECONDS)
+        return rpc_pb2.RangeResponse.FromString(bodies[0]).header.revision if bodies else 0
 
     @property
     def tls(self) -> bool:
@@ -319,6 +344,13 @@ class StepRunner:
         return (
             normalize(response, message_type, replace(self.mapping, variables={})) if self.mapping.members else response
         )
+
+
+def _name_watcher(result: StepResult, watchers: Watchers) -> None:
+    assert result.comparison is not None
+    for first in result.comparison.differences[:1]:
+        index = re.match(r"\[(\d+)\]", first.path)
+        result.watcher = watchers.subject_of(result.actual, int(index[1]) if index else 0)
 
 
 def shorten(response: ResponseMessage) -> ResponseMessage:

@@ -8,6 +8,7 @@ from pathlib import Path
 
 from pyetcd.launch.split_command_line import split_command
 
+from ..kubernetes_versions import BASE_VERSION, NEW_VERSION
 from ..report.write_reports import check_reports_writable, write_reports
 from ..targets.server_process import has_placeholders
 from ..terminal import terminal
@@ -89,6 +90,8 @@ def _restrict_to_supported(plan: Plan, executor: RoundExecutor, result: HuntResu
         terminal().print(line)
     if supported.kubernetes and not plan.kubernetes:
         terminal().print(ONLY_KUBERNETES)
+    if supported.kubernetes:
+        terminal().print(f"The workload covers Kubernetes {BASE_VERSION}. To test {NEW_VERSION}, use run or stress.")
     return supported
 
 

@@ -92,7 +92,13 @@ class Workload:
 
     def _all_keys_watch(self, name: str, start: int) -> WatchHistory:
         return WatchHistory(
-            name, self.load.prefix, self.load.range_end, start, prev_kv=True, progress_notify=self.load.kubernetes
+            name,
+            self.load.prefix,
+            self.load.range_end,
+            start,
+            prev_kv=True,
+            progress_notify=self.load.kubernetes,
+            kubernetes=self.load.kubernetes,
         )
 
     def _add_watcher(

@@ -5,7 +5,7 @@ from __future__ import annotations
 from .boundary_values import BoundaryValues, quote
 from .kubernetes_moves import Steps, _create_watcher, _open_watch, _read_events, _save, _span
 
-IDLE_SECONDS = 45  # With its default policy, a gRPC server closes the connection at the fourth ping, after 40 seconds.
+IDLE_SECONDS = 43  # With its default policy, a gRPC server closes the connection at the fourth ping, after 40 seconds.
 MANY_STREAMS = 260  # HTTP/2 libraries have default limits of 100 to 250 streams.
 PODS = _span(b"/registry/pods/")
 

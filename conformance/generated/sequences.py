@@ -8,12 +8,14 @@ from pathlib import Path
 from random import Random
 
 from ..case_format.case import Case
+from ..kubernetes_versions import NEW_VERSION
 from . import auth_moves
 from . import boundary_values as values
 from . import connection_moves as connection
 from . import full_moves as full
 from . import kubernetes_moves as kubernetes
 from . import storage_layer_moves as storage
+from . import watch_cache_moves as cache
 from .kubernetes_moves import Move
 
 EFFECT = "Depending on the difference, the API server can get wrong objects, lists, events or errors."
@@ -75,10 +77,11 @@ def generated_cases(seed: int) -> list[GeneratedCase]:
         _case(seed, "kubernetes_streams", objects, connection.replace_watchers, connection.many_streams),
         _case(seed, "renewals", objects, connection.renew_leases),
         _case(seed, "kubernetes_storage", values.NEIGHBORING_OBJECTS, *[kubernetes.write] * 20, *storage.MOVES * 4),
+        _case(seed, "kubernetes_cache", objects, kubernetes.grant, *cache.MOVES * 4, since=NEW_VERSION),
     ]
 
 
-def _case(seed: int, name: str, keys: Sequence[bytes], *parts: Move | int) -> GeneratedCase:
+def _case(seed: int, name: str, keys: Sequence[bytes], *parts: Move | int, since: str = "") -> GeneratedCase:
     """Return a case with the moves in ``parts``, where a number stands for that many random moves."""
     is_kubernetes, name = name.startswith("kubernetes"), f"generated/{name}_{seed}"
     random, weights = Random(name), kubernetes.WEIGHTS if is_kubernetes else full.WEIGHTS
@@ -86,5 +89,6 @@ def _case(seed: int, name: str, keys: Sequence[bytes], *parts: Move | int) -> Ge
     for part in parts:
         moves += random.choices(list(weights), list(weights.values()), k=part) if isinstance(part, int) else [part]
     headers = {"kubernetes": EFFECT * is_kubernetes, "needs": "managed" * any(map(NEED_OWN_SERVER.__contains__, moves))}
+    headers["since"] = since
     seeded = [(move, random.getrandbits(32)) for move in moves]
     return GeneratedCase(Path(name), name, "A generated request sequence", headers, [], [], [], keys, seeded)

@@ -9,8 +9,10 @@ from ..case_format.compare import Difference, normalize_spaces
 from ..case_format.requests import WRITES
 from ..execution.runner import CaseResult
 from ..execution.step_runner import StepResult
-from ..execution.watchers import TrackedWatcher, watch_responses
+from ..execution.watchers import watch_responses
+from ..kubernetes_versions import NEW_VERSION
 from ..terminal import pluralize
+from ..watch_stream_checker import TrackedWatcher
 
 INDEX = re.compile(r"^\[\d+\]\.|\[\d+\]")
 MAX_REQUEST_LENGTH = 300
@@ -40,10 +42,16 @@ def by_cause(results: list[CaseResult]) -> dict[str, Failures]:
     return dict(sorted(groups.items(), key=lambda group: -len(group[1])))
 
 
+def affects_only_new_kubernetes(failures: Failures) -> bool:
+    return all(result.case.kubernetes_since for result, _ in failures)
+
+
 def describe_cause(cause: str, failures: Failures) -> str:
     """Return the cause with its count and one example."""
     result, step = failures[0]
     cases = pluralize(len({each.case.name for each, _ in failures}), "case")
+    if affects_only_new_kubernetes(failures):
+        cases += f" (only Kubernetes {NEW_VERSION})"
     return (
         f"{cause}: {pluralize(len(failures), 'step')} in {cases}, for example\n"
         f"  {result.case.path.name}:{step.step.line}: {result.case.name} {step.method} "

@@ -8,9 +8,10 @@ from dataclasses import dataclass, field
 from ..baseline import Entry
 from ..execution.runner import CaseResult
 from ..execution.step_runner import StepResult
+from ..kubernetes_versions import NEW_GUARANTEE_SUFFIX, NEW_VERSION, describe_coverage
 from ..skip_reasons import MAY_BE_PROXY, NOT_USED_BY_KUBERNETES
 from ..terminal import pluralize
-from .causes import by_cause
+from .causes import affects_only_new_kubernetes, by_cause
 
 
 @dataclass
@@ -27,6 +28,7 @@ class Report:
     accepted: int = 0  # the number of differences that a baseline accepted
     accepted_entries: list[Entry] = field(default_factory=list)
     fixed: list[Entry] = field(default_factory=list)
+    has_old_baseline: bool = False  # the baseline is older than the tests for Kubernetes 1.38
 
     def kubernetes_effects(self) -> list[tuple[str, str, str]]:
         """Return ``(name, effect on Kubernetes, command to rerun the case)`` for the failed cases.
@@ -39,7 +41,10 @@ class Report:
             shown.update(causes)
             effect = case.kubernetes_effect
             if case.name.startswith("generated/") and not result.error:
-                effect = f"The API server can meet these differences: {'; '.join(causes)}." if causes else ""
+                subject = f"Kubernetes {case.kubernetes_since}" if case.kubernetes_since else "The API server"
+                effect = f"{subject} can meet these differences: {'; '.join(causes)}." if causes else ""
+            if result.violations and all(name.endswith(NEW_GUARANTEE_SUFFIX) for name in result.violations):
+                effect += f" This affects only Kubernetes {NEW_VERSION}."
             if effect and not result.same:
                 effects.append((case.name, effect, f"{self.command} --only {case.name}"))
         return effects
@@ -72,6 +77,18 @@ class Report:
     def same(self) -> bool:
         return all(result.same for result in self.ran)
 
+    @property
+    def covers_new_kubernetes(self) -> bool:
+        has_case = any(result.case.kubernetes_since for result in self.ran)
+        return has_case or any(name.endswith(NEW_GUARANTEE_SUFFIX) for name in self.is_checked)
+
+    def _kubernetes_coverage(self, failures: int) -> str:
+        new_failures = sum(map(affects_only_new_kubernetes, by_cause(self.results).values()))
+        new_failures += sum(name.endswith(NEW_GUARANTEE_SUFFIX) for name in self.violations)
+        new_failures += bool(self.errored) and all(result.case.kubernetes_since for result in self.errored)
+        has_base = any(not result.case.kubernetes_since for result in self.ran)
+        return describe_coverage(has_base, self.covers_new_kubernetes, failures, new_failures)
+
     def allowed_counts(self) -> Counter[str]:
         """Return how often each field differed from etcd in a way that conformance/declared.toml allows."""
         return Counter(path for step in self.compared_steps if step.comparison for path in step.comparison.allowed)
@@ -95,9 +112,9 @@ class Report:
     def verdict(self) -> str:
         """Return one line that says whether the server passed, and what was not tested."""
         text = f"PASS: The server {'has no differences from' if self.accepted else 'matches'} {self.reference}"
+        failures = len(by_cause(self.results)) + len(self.violations) + bool(self.errored)
         if not self.same:
-            causes = pluralize(len(by_cause(self.results)) + len(self.violations) + bool(self.errored), "way")
-            text = f"FAIL: The server differs from {self.reference} in {causes}"
+            text = f"FAIL: The server differs from {self.reference} in {pluralize(failures, 'way')}"
         if self.accepted:
             text += f", apart from {pluralize(self.accepted, 'accepted difference')}"
         skipped = [result for result in self.skipped if result.skip_reason != NOT_USED_BY_KUBERNETES]
@@ -109,17 +126,24 @@ class Report:
         unfinished = sum(bool(result.error) or result.ended_early for result in self.results)
         gaps = {
             "requests and fields that Kubernetes does not use": self.kubernetes,
+            f"Kubernetes {NEW_VERSION}": self.kubernetes and not self.covers_new_kubernetes,
             f"{pluralize(len(skipped), 'skipped case')} ({groups})": len(skipped),
             "locks, elections, authentication, alarms and compaction (see --dedicated-cluster)": may_be_proxy,
             pluralize(steps, "skipped step"): steps,
             f"the rest of {pluralize(unfinished, 'unfinished case')}": unfinished,
             pluralize(self.unselected, "unselected case"): self.unselected,
             "concurrent clients": not self.is_checked,
+            "slow readers and decreasing progress under load (update the baseline)": self.has_old_baseline
+            and bool(self.is_checked),
             **{f"the guarantee {name}": not state for name, state in self.is_checked.items()},
+            "whether periodic progress notifications arrive": not any(
+                each.case.tests_periodic_progress for each in self.ran
+            ),
             "connections that last over a minute": True,
             "fault injection (use hunt)": True,
         }
-        return f"{text}. Not tested: {', '.join(gap for gap, applies in gaps.items() if applies)}."
+        versions = f" {self._kubernetes_coverage(failures)}" if self.kubernetes and self.ran else ""
+        return f"{text}.{versions} Not tested: {', '.join(gap for gap, applies in gaps.items() if applies)}."
 
     def skip_messages(self) -> list[str]:
         """Return one line for each reason why cases or steps were skipped."""

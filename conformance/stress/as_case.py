@@ -14,24 +14,24 @@ from ..targets.target import Target
 from .command import CHECKS, check_concurrency, exercised_guarantees
 from .workload import WorkloadConfig
 
-SECONDS = 5.0
+SECONDS = 4.0
 NAME = "concurrent/stress"
 EFFECT = "Concurrent requests fail or overwrite each other, or the watch cache misses changes."
 STRESS_CASE = Case(Path(NAME), NAME, "Concurrent clients and watchers", {"kubernetes": EFFECT}, [], [])
 
 
-def run_stress_case(target: Target, seed: int, kubernetes: bool) -> CaseResult:
+def run_stress_case(target: Target, seed: int, kubernetes: bool, has_old_baseline: bool = False) -> CaseResult:
     start, load = time.monotonic(), WorkloadConfig(seed=seed, kubernetes=kubernetes)
     try:
         with closing(target.session(STRESS_CASE)) as session:
-            run, violations = check_concurrency(session, [session.address], load, SECONDS)
+            run, violations = check_concurrency(session, [session.address], load, SECONDS, has_old_baseline)
     except NotReady as error:
         return CaseResult(STRESS_CASE, error=error.sentence)
-    checked = exercised_guarantees(run) | set(violations)
+    checked = exercised_guarantees(run) | set(violations) | run.new_guarantees
     return CaseResult(
         STRESS_CASE,
         seconds=time.monotonic() - start,
         violations={name: "; ".join(messages[:3]) for name, messages in violations.items()},
         request_errors=list(run.errors),
-        is_checked={name: name in checked for name in (*CHECKS, "log")},
+        is_checked={name: name in checked for name in (*CHECKS, "log", *sorted(run.new_guarantees))},
     )

@@ -18,21 +18,24 @@ from rich.console import Console
 
 from ..case_format.case import Case
 from ..case_format.requests import compare_and_swap_txn
+from ..kubernetes_versions import NEW_GUARANTEE_SUFFIX, describe_coverage
 from ..targets.target import ManagedTarget, Session, Target, created_by, remote_targets, restore_external_servers
 from ..terminal import pluralize, terminal
 from ..wire.client import Credentials, connect, describe_error
 from ..wire.probe_endpoint import ONLY_KUBERNETES, CannotTest, serves_only_kubernetes
 from .history import Operation, WatchHistory, transaction_keys
 from .ignored_versions import without_versions
-from .kubernetes_workload import KubernetesClient, kubernetes_watchers
+from .kubernetes_workload import KubernetesClient, WatchCacheClient, kubernetes_watchers
 from .linearizability import find_violation
 from .paging import PagingClient
 from .races import MAX_ROUNDS, ROUNDS_PER_SECOND, Races, WrongRaceResult
+from .stalled_reader import StalledReader
 from .watch_checker import GUARANTEES, RevisionLog, check_watch, find_log_inconsistency
 from .workload import CALL_SECONDS, FailoverClient, TransactionClient, Watcher, WorkloadConfig, read_log
 
 ERROR_FREE, EXCLUSIVE = "error_free", "exclusive"
 CHECKS = ("linearizable", EXCLUSIVE, ERROR_FREE, *GUARANTEES)
+NEW_VERSION_SHARE = 0.2  # of the duration, in the Kubernetes profile
 
 
 @dataclass
@@ -48,6 +51,7 @@ class Run:
     kubernetes: bool = False  # ignore key versions, which the Kubernetes API server does not read
     errors: Counter[str] = field(default_factory=Counter)  # the failed requests, by description
     races: int = 0  # the number of completed rounds of conflicting requests
+    new_guarantees: set[str] = field(default_factory=set)  # those that the requests of Kubernetes 1.38 exercised
 
 
 def stress(arguments: argparse.Namespace) -> int:
@@ -71,6 +75,29 @@ def stress(arguments: argparse.Namespace) -> int:
 
 
 def check_concurrency(
+    session: Session, addresses: Sequence[str], load: WorkloadConfig, seconds: float, has_old_baseline: bool = False
+) -> tuple[Run, dict[str, list[str]]]:
+    """Run the stress test, and return the violations.
+
+    The Kubernetes profile ends with the requests of 1.38, whose violations get their own names. ``has_old_baseline``
+    leaves out those requests, the slow readers and the check for decreasing progress, so that the baseline stays valid.
+    """
+    has_second_part = load.kubernetes and not has_old_baseline
+    later = seconds * NEW_VERSION_SHARE * has_second_part
+    first = replace(load, slow_readers=not has_old_baseline, allows_stale_progress=has_old_baseline)
+    run, violations = _check_workload(session, addresses, first, seconds - later)
+    if has_second_part:
+        # Decreasing progress is often a rare race, which must not be blamed on 1.38.
+        load = replace(load, uses_watch_cache=True, allows_stale_progress=True, prefix=load.prefix[:-1] + b"-cached/")
+        second, found = _check_workload(session, addresses, load, later)
+        run.new_guarantees = {name + NEW_GUARANTEE_SUFFIX for name in exercised_guarantees(second) | set(found)}
+        if second.errors.keys() - run.errors.keys():
+            violations[ERROR_FREE + NEW_GUARANTEE_SUFFIX] = found[ERROR_FREE]
+        violations |= {name + NEW_GUARANTEE_SUFFIX: texts for name, texts in found.items() if name not in violations}
+    return run, violations
+
+
+def _check_workload(
     session: Session, addresses: Sequence[str], load: WorkloadConfig, seconds: float
 ) -> tuple[Run, dict[str, list[str]]]:
     """Run the workload and the races, and return the violations. Without faults, any error is a violation."""
@@ -78,21 +105,34 @@ def check_concurrency(
     created.keys.update(key for each in range(load.keys) for key in transaction_keys(load.prefix + b"%d" % each))
     created.keys.add(load.marker_key)
     run, violations = Run(0, kubernetes=load.kubernetes), {}
+    stalled = None
     try:
+        if load.slow_readers:
+            start = current_revision(FailoverClient(addresses, session.credentials), load) + 1
+            stalled = StalledReader(FailoverClient(addresses, session.credentials, small_window=True), load, start)
         with closing(PagingClient(load.clients, FailoverClient(addresses, session.credentials), load)) as pager:
             run = run_workload(addresses, session.credentials, load, lambda: pager.run_for(seconds))
         run.errors += pager.errors
         violations = find_violations(run)
         if pager.mismatch:
             violations.setdefault("linearizable", []).append(pager.mismatch)
+        has_races = load.clients > 1 and not load.uses_watch_cache
         with closing(Races(addresses, session.credentials, load, created)) as races:
-            for _ in range(min(MAX_ROUNDS, ceil(seconds * ROUNDS_PER_SECOND)) if load.clients > 1 else 0):
+            for _ in range(min(MAX_ROUNDS, ceil(seconds * ROUNDS_PER_SECOND)) if has_races else 0):
                 races.run_round()
                 run.races += 1
+        if stalled and run.log:  # Without a log, watches do not work at all.
+            created.keys.add(stalled.key)
+            writer = FailoverClient(addresses, session.credentials)
+            for name, text in stalled.check(stalled.fill_backlog(writer, run.log, seconds)).items():
+                violations.setdefault(name, []).append(text)
     except WrongRaceResult as wrong:
         violations[EXCLUSIVE] = [str(wrong)]
     except grpc.RpcError as error:
         run.errors[f"a request failed with {describe_error(error)}"] += 1
+    finally:
+        if stalled:
+            stalled.close()
     if run.errors:
         violations[ERROR_FREE] = [f"{text} ({pluralize(count, 'time')})" for text, count in run.errors.most_common()]
     return run, violations
@@ -144,15 +184,29 @@ def run_workload(
         during: A callback that is called once the workload has started. The clients stop when the callback returns.
     """
 
-    def members(first: int = 0) -> FailoverClient:
-        return FailoverClient(addresses, credentials, first)
+    def members(first: int = 0, small_window: bool = False) -> FailoverClient:
+        return FailoverClient(addresses, credentials, first, small_window)
 
     run = Run(current_revision(members(), load), kubernetes=load.kubernetes)
-    kind = KubernetesClient if load.kubernetes else TransactionClient
+    kind = (WatchCacheClient if load.uses_watch_cache else KubernetesClient) if load.kubernetes else TransactionClient
     stop, end, last = threading.Event(), threading.Event(), [0]
     callers = [kind(number, members(number), load) for number in range(load.clients)]
     run.watches = (kubernetes_watchers if load.kubernetes else default_watchers)(load, run.start + 1)
+    for watch in run.watches:
+        watch.allows_stale_progress = load.allows_stale_progress
     watchers = [Watcher(one, members(at), load.seed + at, reconnects=at % 2 == 1) for at, one in enumerate(run.watches)]
+    slow = WatchHistory(
+        "slow reader",
+        load.prefix,
+        load.range_end,
+        run.start + 1,
+        prev_kv=True,
+        progress_notify=True,
+        kubernetes=load.kubernetes,
+    )
+    if load.slow_readers:
+        run.watches.append(slow)
+        watchers.append(Watcher(slow, members(-1, small_window=True), load.seed, reconnects=False, slow=True))
     watching = [threading.Thread(target=watcher.run, args=(end, last), daemon=True) for watcher in watchers]
     calling = [threading.Thread(target=caller.run, args=(stop,), daemon=True) for caller in callers]
     try:
@@ -182,9 +236,13 @@ def run_workload(
             watch.compacted_ranges.clear()
     run.history = sorted((one for caller in callers for one in caller.history), key=lambda one: one.start)
     run.errors = sum((caller.errors for caller in callers), Counter[str]())
-    run.errors.update(error for watch in run.watches for error in watch.errors)
+    # A server may disconnect a slow reader, which then resumes.
+    run.errors.update(error for watch in run.watches if watch is not slow for error in watch.errors)
     for watcher in watchers:
         watcher.cancel()
+    streams = [stream for watch in run.watches for stream in watch.streams if stream.highest_revision > mark]
+    for stream in streams:  # Clients in other namespaces also raise the revision.
+        stream.check_store_revision(current_revision(members(), load))
     return run
 
 
@@ -262,7 +320,8 @@ def print_results(console: Console, run: Run, violations: dict[str, list[str]]) 
         f"{len(run.watches)} watchers, {resumed} watch reconnections"
     ]
     exercised = exercised_guarantees(run)
-    for name in (*CHECKS, "log"):
+    new_failures = sorted(run.new_guarantees & set(violations))
+    for name in (*CHECKS, "log", *new_failures):
         state = "yes" if name in exercised else "not checked"
         messages = violations.get(name, [])
         if name != "log" or messages:
@@ -271,6 +330,9 @@ def print_results(console: Console, run: Run, violations: dict[str, list[str]]) 
         f"FAIL: Violated guarantees: {', '.join(violations)}" if violations else "PASS: All checked guarantees held"
     )
     profile = "requests that Kubernetes does not use, " if run.kubernetes else ""
-    lines.append(f"{verdict}. Not tested: {profile}lease expiry, compaction, authentication, fault injection.")
+    versions = f" {describe_coverage(True, True, len(violations), len(new_failures))}" if run.kubernetes else ""
+    lines.append(
+        f"{verdict}.{versions} Not tested: {profile}lease expiry, compaction, authentication, fault injection."
+    )
     console.print("\n".join(lines))
     return not violations

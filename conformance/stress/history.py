@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
+from ..watch_stream_checker import WatchStreamChecker
+
 NEVER = float("inf")
 
 
@@ -113,7 +115,9 @@ class WatchHistory:
     errors: list[str] = field(default_factory=list)  # why the server ended the watch
     resumed: int = 0  # how often the watch was canceled and resumed at the next revision
     complete: bool = False  # a progress response confirmed all events up to the last revision
-    misrouted: int = 0  # the number of events that arrived with another watch ID
+    allows_stale_progress: bool = False
+    streams: list[WatchStreamChecker] = field(default_factory=list)
+    kubernetes: bool = False  # accepts what the API server cannot notice, such as an unrequested prev_kv
     created_at: list[int] = field(default_factory=list)  # the number of responses at each creation on the server
 
     def matches(self, event: ObservedEvent) -> bool:

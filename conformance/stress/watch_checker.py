@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from dataclasses import replace
 
+from ..watch_stream_checker import STALE_PROGRESS, Violation, WatchPosition
 from .history import ObservedEvent, Pair, WatchHistory
 
 RevisionLog = dict[int, tuple[ObservedEvent, ...]]
@@ -33,9 +35,9 @@ def check_watch(watch: WatchHistory, log: RevisionLog, last: int, compacted: int
     """
     violations: dict[str, str] = {}
     events = [event for response in watch.responses for event in response.events]
-    if watch.misrouted:
-        violations["filtered"] = f"{watch.misrouted} of the events had the ID of a watcher that was not requested"
-    _check_order(watch, violations)
+    for rule, text in _stream_violations(watch):
+        if not (rule is STALE_PROGRESS and watch.allows_stale_progress):
+            violations.setdefault(rule.guarantee, text)
     _check_duplicates(watch, violations)
     # a failed write may apply late
     known = [event for event in events if event.revision <= last or event.revision in log]
@@ -44,30 +46,18 @@ def check_watch(watch: WatchHistory, log: RevisionLog, last: int, compacted: int
     return violations
 
 
-def _check_order(watch: WatchHistory, violations: dict[str, str]) -> None:
-    """Check the three watch guarantees that concern the order of events, and add any failure to ``violations``.
-
-    Revisions must never decrease ("ordered"). A response must not repeat the last revision of an earlier response
-    ("unique"). No event may arrive after a progress response that already covered its revision ("bookmarkable").
-    """
-    newest, promised = 0, 0
-    for response in watch.responses:
+def _stream_violations(watch: WatchHistory) -> Iterator[Violation]:
+    """Yield the violations of each stream, and then those of the order of responses across reconnections."""
+    for stream in watch.streams:
+        yield from stream.violations.items()
+    position, reconnections = WatchPosition(watch.start), set(watch.created_at)
+    for index, response in enumerate(watch.responses):
+        if index in reconnections:
+            position.reconnect()
         if response.is_progress:
-            promised = max(promised, response.revision)
-            continue
-        first, last = response.events[0].revision, response.events[-1].revision
-        revisions = [event.revision for event in response.events]
-        if first < newest or revisions != sorted(revisions):
-            violations.setdefault("ordered", f"revision {first} arrived out of order; the latest revision was {newest}")
-        if response.revision < last:
-            violations.setdefault("ordered", f"revision {last} arrived with header revision {response.revision}")
-        if first == newest:
-            violations.setdefault("unique", f"revision {first} arrived twice")
-        if first <= promised:
-            violations.setdefault(
-                "bookmarkable", f"revision {first} arrived late, after a progress notification for revision {promised}"
-            )
-        newest = max(newest, last)
+            yield from position.progress(response.revision)
+        else:
+            yield from position.events(response.revision, [event.revision for event in response.events])
 
 
 def _check_duplicates(watch: WatchHistory, violations: dict[str, str]) -> None:
@@ -99,7 +89,7 @@ def _check_content(
             continue
         forgotten = event.prev_kv is None and (event.revision <= compacted or event.revision in excused)
         previous = expected.prev_kv if watch.prev_kv else None
-        if event.prev_kv != previous and not forgotten:
+        if event.prev_kv != previous and not forgotten and (watch.prev_kv or not watch.kubernetes):
             violations.setdefault("prev_kv", f"{event} has prev_kv {event.prev_kv} instead of {previous}")
         if event.pair is not None and (event.pair.create == event.pair.mod) != (expected.prev_kv is None):
             violations.setdefault(

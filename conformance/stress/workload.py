@@ -14,6 +14,7 @@ from typing import Any, ClassVar
 import grpc
 from pyetcd.pb import kv_pb2, rpc_pb2
 
+from ..watch_stream_checker import WatchStreamChecker
 from ..wire.client import Credentials, close_channel, connect, decode, describe_error
 from .history import NEVER, ObservedEvent, ObservedResponse, Operation, Pair, WatchHistory, transaction_keys
 
@@ -32,6 +33,9 @@ class WorkloadConfig:
     - ``timeout`` is the number of seconds after which a request fails.
     - ``padding`` is the number of bytes that are added to each value.
     - ``kubernetes`` restricts the workload to the requests of the Kubernetes API server.
+    - ``uses_watch_cache`` selects the requests of Kubernetes 1.38.
+    - ``slow_readers`` adds watchers that fill the server's buffers.
+    - ``allows_stale_progress`` accepts progress notifications whose revision decreases.
     """
 
     clients: int = 8
@@ -42,6 +46,9 @@ class WorkloadConfig:
     timeout: float = CALL_SECONDS
     padding: int = 0
     kubernetes: bool = False
+    uses_watch_cache: bool = False
+    slow_readers: bool = False
+    allows_stale_progress: bool = False
 
     @property
     def range_end(self) -> bytes:
@@ -57,12 +64,21 @@ class WorkloadConfig:
 class FailoverClient:
     """A client for the endpoints of one cluster. Requests go to one endpoint until that endpoint fails."""
 
-    def __init__(self, addresses: Sequence[str], credentials: Credentials | None = None, first: int = 0) -> None:
+    def __init__(
+        self,
+        addresses: Sequence[str],
+        credentials: Credentials | None = None,
+        first: int = 0,
+        small_window: bool = False,
+    ) -> None:
+        self._small_window = small_window
         self._addresses, self._credentials, self._index = tuple(addresses), credentials, first
         self.channel = self._connect()
 
     def _connect(self) -> grpc.Channel:
-        return connect(self._addresses[self._index % len(self._addresses)], self._credentials)
+        return connect(
+            self._addresses[self._index % len(self._addresses)], self._credentials, small_window=self._small_window
+        )
 
     def next_endpoint(self) -> None:
         """Use the next endpoint from now on."""
@@ -264,7 +280,7 @@ class Watcher:
         watcher ends the stream earlier.
         """
         requests: queue.SimpleQueue[bytes | None] = queue.SimpleQueue()
-        requests.put(self._create())
+        requests.put(create := self._create())
         call = self._call = self._connection.channel.stream_stream("/etcdserverpb.Watch/Watch")(
             _iterate_queue(requests)
         )
@@ -272,6 +288,9 @@ class Watcher:
             time.monotonic() + self._random.uniform(0.5, 2.0) if self._reconnects and not stop.is_set() else NEVER
         )
         request = rpc_pb2.WatchRequest(progress_request=rpc_pb2.WatchProgressRequest()).SerializeToString()
+        self.watch.streams.append(checker := WatchStreamChecker(self.watch.kubernetes))
+        for sent in (create, request):
+            checker.send(rpc_pb2.WatchRequest.FromString(sent))
         next_sleep = time.monotonic() + self._random.uniform(0.2, 2.0) if self._slow else NEVER
         watch_id: int | None = None
         finished = threading.Event()
@@ -281,17 +300,17 @@ class Watcher:
         try:
             for body in call:
                 response = decode(rpc_pb2.WatchResponse, body)
+                checker.receive(response)
                 if response.canceled:
                     self.watch.errors.append(f"watch was canceled: {response.cancel_reason or 'no reason given'}")
                     self._skip_compacted(response.compact_revision)
                     return False
                 if time.monotonic() > next_sleep and not stop.is_set():
-                    time.sleep(self._random.uniform(1.0, 4.0))
+                    stop.wait(self._random.uniform(1.0, 4.0))
                     next_sleep = time.monotonic() + self._random.uniform(0.2, 2.0)
                 if response.created:
                     watch_id = response.watch_id
                 if watch_id is not None and response.events and response.watch_id != watch_id:
-                    self.watch.misrouted += len(response.events)
                     continue  # A real client drops these events, so they count as lost.
                 if watch_id is None and not response.events:
                     continue  # the stream has no watcher yet, so earlier events may still arrive

@@ -21,6 +21,8 @@ from .auth import Login, with_authentication
 
 OPTIONS = {"grpc.initial_reconnect_backoff_ms": 50, "grpc.max_reconnect_backoff_ms": 200}
 """Short reconnect delays, so that a restarted member is reached quickly."""
+SMALL_WINDOW = {"grpc.http2.bdp_probe": 0, "grpc.http2.lookahead_bytes": 16384}
+"""A fixed HTTP/2 flow control window. By default, gRPC accepts megabytes that the application has not read."""
 MAX_RECORDED_BYTES = 4096
 """The size in bytes above which a message is kept as length and SHA-256."""
 
@@ -60,7 +62,9 @@ class Credentials:
 PLAIN = Credentials(plain=True)
 
 
-def connect(address: str, credentials: Credentials | None = None, keepalive: bool = False) -> grpc.Channel:
+def connect(
+    address: str, credentials: Credentials | None = None, keepalive: bool = False, small_window: bool = False
+) -> grpc.Channel:
     """Open a channel with its own connection to ``host:port`` or ``unix:/path``.
 
     With ``keepalive``, the channel sends HTTP/2 pings while a call is idle.
@@ -69,7 +73,7 @@ def connect(address: str, credentials: Credentials | None = None, keepalive: boo
     """
     who = credentials or PLAIN
     endpoint = Endpoint(address, not who.plain, who.server_name)
-    options = {**OPTIONS, **(KEEPALIVE if keepalive else {})}
+    options = {**OPTIONS, **(KEEPALIVE if keepalive else {}), **(SMALL_WINDOW if small_window else {})}
     channel: grpc.Channel = open_channel(endpoint, who.channel_credentials(), options)
     return channel if who.login is None else with_authentication(channel, who.login)
 
@@ -120,7 +124,7 @@ class Call:
     """A unary or streaming gRPC call.
 
     A background thread reads the responses into a queue. A test step can therefore check the order of the responses, or
-    check that no response arrives within a timeout.
+    check that no response arrives within a timeout. A ``paused`` call reads nothing until ``resume``.
     """
 
     def __init__(
@@ -131,6 +135,8 @@ class Call:
         metadata: list[tuple[str, str | bytes]],
         timeout: float | None,
         gzip: bool,
+        *,
+        paused: bool = False,
     ) -> None:
         self._responses: queue.SimpleQueue[object] = queue.SimpleQueue()
         self._requests: queue.SimpleQueue[bytes | None] = queue.SimpleQueue()
@@ -154,8 +160,12 @@ class Call:
             self._call = channel.unary_unary(rpc.path).future(
                 first, metadata=metadata, timeout=timeout, compression=compression
             )
-        pull = self._pull_unary if rpc.unary else self._pull
-        threading.Thread(target=pull, daemon=True).start()
+        self._is_unary = rpc.unary
+        if not paused:
+            self.resume()
+
+    def resume(self) -> None:
+        threading.Thread(target=self._pull_unary if self._is_unary else self._pull, daemon=True).start()
 
     def _outgoing(self) -> Iterator[bytes]:
         while (body := self._requests.get()) is not None:

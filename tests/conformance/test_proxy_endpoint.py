@@ -1,5 +1,6 @@
 """Requests that affect a whole cluster need evidence that the endpoint is not a proxy's namespace."""
 
+import json
 import subprocess
 from unittest.mock import Mock
 
@@ -17,6 +18,7 @@ from pyetcd.conformance.wire.probe_endpoint import Probe, call_rpc, probe
 from pyetcd.launch.ports import free_port
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.testing import Etcd
+from tests.conformance.tampering_proxy import tampering_proxy
 from tests.upstream_tools import require_tool
 
 MEMBER = rpc.Member(ID=7, peerURLs=["http://localhost:2"], clientURLs=["http://localhost:1"])
@@ -26,14 +28,14 @@ MEMBER = rpc.Member(ID=7, peerURLs=["http://localhost:2"], clientURLs=["http://l
     ("address", "members", "writes", "expected"),
     [
         ("127.0.0.1:1", [MEMBER], 5, True),
-        ("127.0.0.1:3", [MEMBER], 0, True),
+        ("127.0.0.1:3", [MEMBER], 0, False),
         ("127.0.0.1:3", [MEMBER], 5, False),
         ("127.0.0.1:1", [rpc.Member(clientURLs=["127.0.0.1:1"])], 0, False),
-        ("127.0.0.1:1", [], 0, True),
+        ("127.0.0.1:1", [], 0, False),
         ("127.0.0.1:1", [], 5, False),
     ],
 )
-def test_only_a_new_store_or_an_advertised_address_is_evidence(address, members, writes, expected):
+def test_only_an_advertised_address_is_evidence(address, members, writes, expected):
     assert shows_whole_cluster(address, Probe("", IdMapping(member_id=7, revision=writes), members)) is expected
 
 
@@ -43,6 +45,29 @@ def test_only_a_new_store_or_an_advertised_address_is_evidence(address, members,
 def test_request_that_crashes_a_proxy_or_leaves_its_namespace_is_skipped_only_on_a_possible_proxy(line):
     guards = (StepGuard(Mock(may_be_proxy=each, user="", unix=False)) for each in (True, False))
     assert [guard.skip_reason(parse_step(line)) for guard in guards] == [MAY_BE_PROXY, ""]
+
+
+@pytest.mark.all
+def test_possible_proxy_gets_the_same_sequence_without_compactions_on_each_run(capsys):
+    steps = []
+    with Etcd() as etcd, tampering_proxy(etcd.endpoint) as url, connect(etcd.endpoint) as direct:
+        for _ in range(2):
+            assert main(["run", f"--endpoint={url}", "--only=generated/kubernetes_cache_1", "--json=-"]) == 0
+            report = json.loads(capsys.readouterr().out)
+            assert "compaction (see --dedicated-cluster)" in report["verdict"]
+            steps.append(report["steps"])
+        call_rpc(direct, "KV/Range", rpc.RangeRequest(key=b"a", revision=1), rpc.RangeResponse)
+    assert steps[0] == steps[1] > 0
+
+
+@pytest.mark.parametrize("dedicated", [False, True])
+def test_allow_dirty_selects_the_same_cases_after_it_has_emptied_the_store(dedicated, capsys):
+    options = ["--allow-dirty", "--only=kv/quota_alarm_only", "--json=-", *["--dedicated-cluster"] * dedicated]
+    with Etcd() as etcd:
+        etcd.client().put("old", "")
+        for _ in range(2):
+            main(["run", f"--endpoint={etcd.url}", *options])
+            assert bool(json.loads(capsys.readouterr().out)["steps"]) is dedicated
 
 
 def test_refusal_of_a_used_store_names_its_keys(capsys):

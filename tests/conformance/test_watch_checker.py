@@ -49,6 +49,12 @@ def test_checker_accepts_a_watch_that_opts_out_of_deletes_or_previous_values() -
     assert check_watch(watcher(bare, prev_kv=False), LOG, 6) == {}
 
 
+def test_progress_may_fall_behind_earlier_progress_only_after_a_reconnection() -> None:
+    responses = [*correct_stream(), ObservedResponse(6), ObservedResponse(5)]
+    assert list(check_watch(watcher(responses), LOG, 6)) == ["bookmarkable"]
+    assert check_watch(watcher(responses, created_at=[0, len(responses) - 1]), LOG, 6) == {}
+
+
 Corruption = Callable[[list[ObservedResponse]], list[ObservedResponse]]
 
 STREAM_ERRORS: list[tuple[str, Corruption]] = [
@@ -60,6 +66,7 @@ STREAM_ERRORS: list[tuple[str, Corruption]] = [
     ("reliable", lambda r: r[:-1]),
     ("reliable", lambda r: [ObservedResponse(2, (replace(LOG[2][0], pair=replace(A1, value=b"?")),)), *r[1:]]),
     ("bookmarkable", lambda r: [ObservedResponse(2), *r]),
+    ("bookmarkable", lambda r: [*r, ObservedResponse(4)]),
     ("filtered", lambda r: [*r, ObservedResponse(6, LOG[6])]),
     ("prev_kv", lambda r: [*r[:2], ObservedResponse(4, (replace(LOG[4][0], prev_kv=A1),)), *r[3:]]),
     ("prev_kv", lambda r: [*r[:2], ObservedResponse(4, (replace(LOG[4][0], prev_kv=None),)), *r[3:]]),

@@ -12,7 +12,15 @@ from tests.conformance.tampering_proxy import Bug, tampering_proxy
 
 def run(change, *cases):
     with Etcd() as etcd, tampering_proxy(etcd.endpoint, bugs=[Bug("Watch.Watch", response=change)]) as url:
-        return main(["run", "--kubernetes", f"--endpoint={url}", *(f"--only=kubernetes/{each}" for each in cases)])
+        return main(
+            [
+                "run",
+                "--kubernetes",
+                f"--endpoint={url}",
+                "--dedicated-cluster",
+                *(f"--only=kubernetes/{each}" for each in cases),
+            ]
+        )
 
 
 @pytest.mark.parametrize(("lag", "status"), [(1, 0), (0, 1)])
@@ -22,9 +30,19 @@ def test_periodic_progress_is_a_difference_only_if_it_is_ahead_of_an_event(lag, 
             return None
         header = {"revision": response.events[0].kv.mod_revision - lag}
         progress = rpc.WatchResponse(header=header, watch_id=response.watch_id)
-        return [progress, response, progress]
+        return [progress, response]
 
     assert run(notify, "watch", "watch_progress") == status
+
+
+@pytest.mark.parametrize(("shift", "text"), [(0, "PASS"), (-1, "an older revision"), (1000, "a future revision")])
+def test_skipped_notification_must_lie_between_the_last_event_and_the_revision_of_the_store(shift, text, capsys):
+    def notify(response, _):
+        progress = rpc.WatchResponse(header={"revision": response.header.revision + shift})
+        return [response, progress] if response.events else None
+
+    assert run(notify, "watch_progress") == bool(shift)
+    assert text in capsys.readouterr().err
 
 
 def test_history_may_arrive_in_one_response_for_each_revision():
