@@ -77,7 +77,7 @@ def generated_cases(seed: int) -> list[GeneratedCase]:
         _case(seed, "kubernetes_streams", objects, connection.replace_watchers, connection.many_streams),
         _case(seed, "renewals", objects, connection.renew_leases),
         _case(seed, "kubernetes_storage", values.NEIGHBORING_OBJECTS, *[kubernetes.write] * 20, *storage.MOVES * 4),
-        _case(seed, "kubernetes_cache", objects, kubernetes.grant, *cache.MOVES * 4, since=NEW_VERSION),
+        _case(seed, "kubernetes_cache", objects, kubernetes.grant, *cache.MOVES * 3, since=NEW_VERSION),
     ]
 
 

@@ -7,6 +7,7 @@ import re
 from . import kubernetes_moves as kubernetes
 from .boundary_values import BoundaryValues
 from .kubernetes_moves import Move, Steps
+from .storage_layer_moves import uncached_watch
 
 _OMITTED = re.compile(r" failure \{ request_range .*| prev_kv: true")
 
@@ -19,4 +20,5 @@ def _with_cache(move: Move) -> Move:
 
 
 _WRITES = (kubernetes.write, kubernetes.write, kubernetes.conflict) * 3
-MOVES = tuple(map(_with_cache, (*_WRITES, kubernetes.recreate, kubernetes.watch, kubernetes.read_at_compaction)))
+_WATCHES = (kubernetes.watch, kubernetes.read_at_compaction, uncached_watch)
+MOVES = tuple(map(_with_cache, (*_WRITES, kubernetes.recreate, *_WATCHES)))

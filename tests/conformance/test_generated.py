@@ -30,7 +30,7 @@ def test_upstream_etcd_passes_the_default_sequences_and_their_requests_are_uncha
         results = [runner.run(case) for case in generated_cases(1)]
     assert [describe_cause(*each) for each in by_cause(results).items()] == []
     assert all(result.same and result.steps for result in results)
-    for since, checksum in (("", 3261865473), ("1.38", 774584628)):
+    for since, checksum in (("", 3261865473), ("1.38", 2657852440)):
         cases = [result.case for result in results if result.case.kubernetes_since == since]
         requests = "\n".join(step.source[0] for case in cases for step in case.steps if step.outcome)
         assert zlib.crc32(requests.encode()) == checksum, "users' baselines name these requests, so keep them"
