@@ -10,7 +10,8 @@ from random import Random
 
 import pytest
 
-from pyetcd.client import AsyncClient, Client, LeaseLost, LockAcquisition, NotAcquired, NotHeld, put
+from pyetcd.client import AsyncClient, Client, LeaseLost, LockAcquisition, NotAcquired, NotHeld, Unavailable, put
+from pyetcd.client.core.rpc_methods import REVOKE
 from pyetcd.client.core.session import Session
 from pyetcd.testing import Etcd
 from tests.client.conftest import TIMEOUT
@@ -55,6 +56,23 @@ def test_lost_acquisition_cannot_be_entered_but_is_released_without_an_error(ser
     with pytest.raises(LeaseLost), acquisition:
         pass
     acquisition.release()
+
+
+def test_release_during_an_outage_ends_the_guard_at_once_and_deletes_the_key_afterward(server, monkeypatch):
+    call, recovered = Session.call, threading.Event()
+
+    def revoke_late(session, method, *arguments, **options):
+        if method is REVOKE and not (options.get("background") and recovered.wait(TIMEOUT)):
+            raise Unavailable("no server responds")
+        return call(session, method, *arguments, **options)
+
+    monkeypatch.setattr(Session, "call", revoke_late)
+    client = server.client()
+    acquisition = client.acquire("job", ttl=3600)
+    acquisition.release()
+    assert client.count("job/") == 1 and not passes(client, acquisition)
+    recovered.set()
+    eventually(lambda: client.count("job/") == 0)
 
 
 def test_standby_writes_nothing_while_it_waits_and_leaves_no_key_when_it_is_canceled(server, monkeypatch):
@@ -124,7 +142,7 @@ class Handovers:
 
     def __init__(self, random, client, async_client):
         self.random, self.client, self.async_client = random, client, async_client
-        self.holder, self.tokens = None, {}
+        self.holder, self.tokens, self.guards = None, {}, {}
 
     async def anywhere(self, function):
         """Call ``function`` in a pool thread, in a new task or in this task, and await its result in another task."""
@@ -138,6 +156,7 @@ class Handovers:
     def record(self, acquisition):
         assert self.holder is None and acquisition.token > max(self.tokens.values(), default=0)
         self.holder, self.tokens[acquisition] = acquisition, acquisition.token
+        self.guards[acquisition] = acquisition.held()
 
     async def acquire(self):
         client, wait = self.random.choice([self.client, self.async_client]), self.random.choice([0, 0.005])
@@ -168,6 +187,7 @@ class Handovers:
         for each, token in [*self.tokens.items()][-4:]:
             seen = await self.anywhere(lambda each=each: (each.token, passes(self.client, each)))
             assert seen == (token, each is self.holder)
+            assert self.client.txn().when(self.guards[each]).commit().succeeded == (each is self.holder)
 
 
 @pytest.mark.asyncio

@@ -402,7 +402,11 @@ def test_worker_thread_cannot_release_what_its_dispatcher_acquired_after_noticin
             worker.submit(lambda: lock.release()).result()
         assert lock.lost.is_set() and not lock.locked() and client.count("job/") == 1
         eventually(lambda: not lock._locking.holder._grant._task.is_alive())
-    lock.close()
+        assert not lock.acquire(blocking=False)  # Otherwise, each job's release would end the next job.
+        with pytest.raises(LeaseLost):
+            worker.submit(lambda: lock.release()).result()
+        assert lock.acquire(blocking=False)
+        worker.submit(lambda: lock.release()).result()
     assert client.count("job/") == 0
 
 

@@ -64,9 +64,16 @@ async def test_work_that_a_consumer_passes_to_another_task_counts_as_busy_time(s
 
 
 @pytest.mark.asyncio
-async def test_watch_whose_pause_was_canceled_returns_its_responses_without_another_pause():
-    queue = PacedQueue(Mock(now=lambda: 0, pause_if_due=AsyncMock(side_effect=asyncio.CancelledError)))
-    queue.put(b"response")
-    with pytest.raises(asyncio.CancelledError):
-        await queue.get(60)
-    assert await queue.get(60) == b"response"
+async def test_canceled_pause_does_not_start_again_but_later_work_is_still_paced():
+    clock = []
+    pacer = watch_pacing.WatchPacer(lambda: sum(clock))
+    pacer._pause, queue = AsyncMock(side_effect=asyncio.CancelledError), PacedQueue(pacer)
+    for _ in range(2):
+        queue.put(b"response")
+        assert await queue.get(60) == b"response"
+        for _ in range(watch_pacing.HANDOVER_ITERATIONS):
+            await asyncio.sleep(0)
+        clock.append(1)
+        with pytest.raises(asyncio.CancelledError):
+            await queue.get(60)
+        clock.append(1)

@@ -43,7 +43,7 @@ class AsyncLockAcquisition(SingleAcquisition[asyncio.Event]):
         Raises:
             LeaseLost: If this acquisition has ended.
         """
-        await self._candidate.proclaim(value)
+        await self._proclaim(value)
 
     async def __aenter__(self) -> Self:
         self._require_held()

@@ -71,14 +71,11 @@ class PacedQueue(AsyncQueue):
         super().__init__()
         self._pacer, self._handover = pacer, HandoverTimer(pacer.now)
         self._returned_at = inf
-        self._can_pause = True
 
     async def get(self, seconds: float) -> bytes | None:
         busy_seconds = max(self._pacer.now() - self._returned_at, self._handover.busy_seconds)
-        if self._can_pause:
-            self._can_pause = False  # This stays if the pause is canceled, as by a timeout that is too short for it.
-            await self._pacer.pause_if_due(busy_seconds, self._queue.qsize)
-            self._can_pause = True
+        self._returned_at, self._handover.busy_seconds = inf, 0.0  # A canceled pause must not start again.
+        await self._pacer.pause_if_due(busy_seconds, self._queue.qsize)
         message = await super().get(seconds)
         self._returned_at = self._pacer.now()
         self._handover.start()

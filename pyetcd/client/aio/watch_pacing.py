@@ -53,6 +53,13 @@ class WatchPacer:
         """Pause a consumer that has spent ``busy_seconds`` on a response. ``backlog`` counts its unread responses."""
         if busy_seconds < BUSY_SECONDS or self.now() - self._resumed_at < WORK_SECONDS:
             return
+        try:
+            await self._pause(busy_seconds, backlog)
+        except asyncio.CancelledError:  # A consumer with a short timeout gets its turn to read.
+            self._resumed_at = self.now()
+            raise
+
+    async def _pause(self, busy_seconds: float, backlog: Callable[[], int]) -> None:
         before, quiet_polls = backlog(), 0
         await asyncio.sleep(POLL_SECONDS)  # Other busy consumers finish their responses, and pause too.
         end = self.now() + MAX_PAUSE_SECONDS

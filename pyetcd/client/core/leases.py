@@ -42,6 +42,7 @@ class ClientLease:
         self.ttl = 0  # seconds
         self.on_lost = on_lost
         self.lost = False
+        self.repeats_revocation = False  # whether an unanswered revocation continues in the background for one TTL
         # A key can be deleted while its lease lives. This check runs after each background renewal, with a timeout
         # in seconds as its argument. It raises LeaseLost to give up the lease.
         self.check_key: Callable[[float], Awaitable[None]] | None = None
@@ -172,5 +173,16 @@ class ClientLease:
             raise
 
     async def _revoke(self, left: float) -> None:
-        with suppress(errors.Unavailable, errors.LeaseNotFound, ClientClosed):
-            await self._session.call(REVOKE, rpc.LeaseRevokeRequest(ID=self.id), timeout=min(left, REVOKE_TIMEOUT))
+        request = rpc.LeaseRevokeRequest(ID=self.id)
+        try:
+            with suppress(errors.LeaseNotFound, ClientClosed):
+                await self._session.call(REVOKE, request, timeout=min(left, REVOKE_TIMEOUT))
+        except errors.Unavailable:
+            if self.repeats_revocation:
+                self._session.transport.start(self._revoke_after_outage(request))
+
+    async def _revoke_after_outage(self, request: rpc.LeaseRevokeRequest) -> None:
+        with suppress(errors.EtcdError):
+            await self._session.call(
+                REVOKE, request, idempotent=True, timeout=self.ttl, wait_for_ready=True, background=True
+            )

@@ -49,6 +49,7 @@ class Candidate:
     ) -> None:
         self.key = b""  # without the client's prefix
         self.token = 0
+        self.is_given_up = False
         self._space, self._on_lost, self._cancel = space, on_lost, cancel
         self._session, self._names = space
         self._name, self._value = to_bytes(name) + b"/", to_bytes(value)
@@ -84,7 +85,9 @@ class Candidate:
 
         Return True once the lock is acquired, or False if the lease is lost during the wait.
         """
+        self._check_open()
         self._grant = ClientLease(self._session)
+        self._grant.repeats_revocation = True  # Until then, its key blocks the queue.
         try:
             await self._grant.open(ttl, timeout=self._request_timeout())
             self._grant.keep_alive()
@@ -129,10 +132,13 @@ class Candidate:
         if self._closed:
             raise NotAcquired("the lock or election campaign was closed while the client was waiting for its turn")
         if self._cancel is not None and self._cancel.is_set():
-            raise NotAcquired("the wait for the lock or leadership was canceled")
+            raise NotAcquired(
+                f"the wait for {self._name[:-1].decode(errors='replace')!r} was canceled by the `cancel` event"
+            )
 
     def give_up(self) -> None:
         """Report the lock as lost, and let its lease expire, so that a running holder has time to stop."""
+        self.is_given_up = True
         self._grant.give_up()
 
     async def close(self) -> None:

@@ -175,8 +175,9 @@ class ReusableLock(Generic[E]):
         try:
             if self.ownership.lost and not self._has_warned_of_reuse:
                 self._has_warned_of_reuse = True
-                warnings.warn(REUSED_AFTER_LOSS, RuntimeWarning, stacklevel=program_frame()[1])
-            if self._latest is not None and self._lost.is_set():  # Its key may still be ahead in the queue.
+                warnings.warn(f"{REUSED_AFTER_LOSS} of {self._name!r}", RuntimeWarning, stacklevel=program_frame()[1])
+            # The lost key may still be ahead in the queue. If it was given up, its holder needs that time to stop.
+            if self._latest is not None and self._lost.is_set() and not self._latest.is_given_up:
                 self._space.session.transport.start(self._latest.close())
             candidate = await self._wait_in_queue(close_count, None if wait is None else deadline - now())
             return Acquisition(candidate, self._lost)

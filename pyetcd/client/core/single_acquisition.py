@@ -8,7 +8,7 @@ from .failures import LeaseLost, NotHeld
 from .key_codec import Text
 from .lock_queue import Candidate, Event
 from .session import Namespace
-from .transactions import Comparison
+from .transactions import Comparison, create_revision
 
 E = TypeVar("E", bound=Event)
 
@@ -30,7 +30,7 @@ class SingleAcquisition(Generic[E]):
 
     @property
     def lost(self) -> E:
-        """An event that is set if the lock is lost before its release.
+        """An event that is set if the client notices before the release that the lock is lost.
 
         The lock is lost if its lease cannot be renewed in time, if its key is deleted, or if the client is closed. The
         client notices a deleted key within about a third of the TTL.
@@ -40,8 +40,8 @@ class SingleAcquisition(Generic[E]):
 
     def held(self) -> Comparison:
         """Return a condition for ``txn().when(...)`` that is true only while this acquisition holds the lock."""
-        self._session.check_not_forked()
-        return self._candidate.held_condition()
+        # After an outage, the key of an ended acquisition can remain until its lease expires.
+        return self._candidate.held_condition() if self.locked() else create_revision(self._candidate.key) < 0
 
     def locked(self) -> bool:
         """Return whether this acquisition is neither released nor known to be lost. No request is sent."""
@@ -56,6 +56,11 @@ class SingleAcquisition(Generic[E]):
             raise NotHeld("this acquisition was released. To take the lock again, call `client.acquire`")
         if not self.locked():
             raise LeaseLost("this acquisition has lost its lock. To take the lock again, call `client.acquire`")
+
+    async def _proclaim(self, value: Text) -> None:
+        if not self.locked():
+            raise LeaseLost("this acquisition has ended. To lead again, call `client.acquire`")
+        await self._candidate.proclaim(value)
 
     async def _release(self) -> None:
         if not self._is_released:

@@ -42,7 +42,7 @@ class LockAcquisition(SingleAcquisition[threading.Event]):
         Raises:
             LeaseLost: If this acquisition has ended.
         """
-        run(self._candidate.proclaim(value))
+        run(self._proclaim(value))
 
     def __enter__(self) -> Self:
         self._require_held()
