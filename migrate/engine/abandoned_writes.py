@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import time
 from collections.abc import Iterable
 from contextlib import suppress
@@ -11,7 +12,7 @@ from pathlib import Path
 from threading import Lock
 from typing import NamedTuple
 
-from pyetcd.durable_files import append_line, write_atomically
+from pyetcd.durable_files import write_atomically
 from pyetcd.pb import kv_pb2 as kvpb
 from pyetcd.pb import rpc_pb2 as rpc
 
@@ -62,8 +63,9 @@ class AbandonedWrites:
         """Record a write before it is sent, and return its checksum."""
         puts = [(each.request_put.key, each.request_put.value) for each in operations if is_put(each)]
         checksum = _checksum(puts, map(operation_key, operations))
-        with self._lock, suppress(OSError):
-            append_line(self._in_flight, json.dumps([*recipient, checksum]))
+        flags = os.O_WRONLY | os.O_APPEND | os.O_CREAT
+        with self._lock, suppress(OSError), open(os.open(self._in_flight, flags, 0o600), "wb", buffering=0) as file:
+            file.write(f"{json.dumps([*recipient, checksum])}\n".encode())
         return checksum
 
     def record_outcomes(self, unknown: list[str], silent: Recipient | None) -> None:
