@@ -61,7 +61,8 @@ def test_conformance_cases_pass_on_an_existing_server_without_leaving_changes_be
     """Revisions and IDs are shifted here."""
     before = server_state(server)
     only = [argument for case in load_all()[::one_in] for argument in ("--only", case.name)]
-    assert main(["run", "--endpoint", f"http://{server.endpoint}", *only]) == 0, capsys.readouterr().err
+    arguments = ["run", "--endpoint", f"http://{server.endpoint}", "--dedicated-cluster", *only]
+    assert main(arguments) == 0, capsys.readouterr().err
     output = capsys.readouterr().err
     assert "(100.00%)" in output and "could not run" not in output
     assert server_state(server) == before
@@ -81,6 +82,7 @@ def test_an_interrupted_run_leaves_the_server_as_it_was(
         "run",
         "--endpoint",
         f"http://{server.endpoint}",
+        "--dedicated-cluster",
         "--only",
         "auth",
     ]
