@@ -98,7 +98,7 @@ class RenumberedWriter:
     def write_some(self, history: History, *, needs_floor: bool) -> bool:
         """Write the first transactions of ``history``, none of which is empty. Return whether all were written."""
         waiting = deque(make_pending_txn(*each) for each in self._merge(history, needs_floor))
-        self._writer.leases.ensure_granted({each.request_put.lease for txn in waiting for each in txn.operations} - {0})
+        self._writer.grant_leases(each for txn in waiting for each in txn.operations)
         if self._key:
             self._raise_revision(_floor(txn.revision for txn in waiting))
         deadline = time.monotonic() + SLICE_SECONDS

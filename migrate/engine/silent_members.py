@@ -6,10 +6,9 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 
-import grpc
 from pyetcd.grpc_client.sockets import open_socket
-from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.remote_cluster.client import IDENTITY_TIMEOUT_SECONDS, RANGE, ClusterClient, is_retryable
+from pyetcd.remote_cluster.client import IDENTITY_TIMEOUT_SECONDS, ClusterClient
+from pyetcd.remote_cluster.errors import ClusterUnavailable
 from pyetcd.remote_cluster.recent_errors import EXPECTED_ERRORS
 
 from ..source.membership import read_members
@@ -51,11 +50,10 @@ def _describe(recipient: Recipient) -> str:
 def _responds_or_has_exited(cluster: ClusterClient, url: str) -> bool:
     if not (endpoint := cluster.add_address(url)):
         return False
-    member, count = cluster.for_endpoint(endpoint).without_login(), rpc.RangeRequest(key=b"\0", count_only=True)
     try:
-        member.call_once(RANGE, count, bytes, IDENTITY_TIMEOUT_SECONDS)
-    except grpc.RpcError as error:
-        return not is_retryable(error) or _refuses_connections(cluster, url)
+        cluster.for_endpoint(endpoint).require_response(IDENTITY_TIMEOUT_SECONDS)
+    except ClusterUnavailable:
+        return _refuses_connections(cluster, url)
     return True
 
 

@@ -7,7 +7,7 @@ earlier in the intended cluster, and checks that the key's mod revision has not 
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from typing import Any, TypeVar
 
@@ -131,9 +131,12 @@ class TargetWriter:
             )
         return self.record_response(operations, response)
 
+    def grant_leases(self, operations: Iterable[rpc.RequestOp]) -> None:
+        self.leases.ensure_granted({each.request_put.lease for each in operations} - {0})
+
     def announce(self, operations: list[rpc.RequestOp]) -> None:
         """Prepare for sending ``operations``."""
-        self.leases.ensure_granted({each.request_put.lease for each in operations} - {0})
+        self.grant_leases(operations)
         self.ownership.sent.add(map(_as_write, operations))
 
     def send(self, path: str, request: Any, operations: list[rpc.RequestOp], decode: Callable[[bytes], T]) -> T:

@@ -339,6 +339,14 @@ class ClusterClient:
             self.identity.mark_unverified(endpoint)
             self._channels.reload(endpoint)
 
+    def require_response(self, timeout: float) -> None:
+        """Raise ClusterUnavailable unless the current endpoint serves or rejects one unauthenticated read."""
+        try:
+            self.without_login().call_once(RANGE, rpc.RangeRequest(key=b"\0", count_only=True), bytes, timeout)
+        except grpc.RpcError as error:
+            if is_retryable(error):
+                raise ClusterUnavailable(f"{self.endpoint}: {error_message(error)}") from None
+
     def unauthenticated_header(self) -> rpc.ResponseHeader | None:
         """Send an unauthenticated request to the current endpoint, and return the response's header.
 

@@ -30,7 +30,7 @@ import grpc
 
 from pyetcd.pb import rpc_pb2 as rpc
 
-from .client import RANGE, TXN, ClusterClient, error_message, is_retryable
+from .client import TXN, ClusterClient
 from .cluster_fingerprint import MAX_CHANGES, ClusterFingerprint, ModRevisions, has_change, read_mod_revision
 from .endpoint_check import EXPIRING_RPCS, READS
 from .errors import ClusterError, ClusterUnavailable, MemberExited, UnverifiedCluster, WrongCluster
@@ -117,12 +117,8 @@ class ClusterIdentity:
     def _require_response(self, endpoint: str) -> None:
         """Raise ClusterUnavailable for a stopped member, so that threads do not take turns waiting for that member."""
         if len(self.client.all_endpoints) > 1:
-            member, count = self.client.for_endpoint(endpoint), rpc.RangeRequest(key=b"\0", count_only=True)
-            try:
-                member.without_login().call_once(RANGE, count, bytes, member.retry_timeout)
-            except grpc.RpcError as error:
-                if is_retryable(error):
-                    raise ClusterUnavailable(f"{endpoint}: {error_message(error)}") from None
+            member = self.client.for_endpoint(endpoint)
+            member.require_response(member.retry_timeout)
 
     def _was_recently_checked(self, endpoint: str) -> bool:
         checked, since = self._last_check

@@ -201,8 +201,9 @@ class Move:
         lag = link.origin.lag
         behind = max(lag.source_revision - engine.position, 0)
         yield "leases", len(engine.destination.leases.owned)
+        status = engine.status(behind)
         if state is State.REVERSING:
-            yield "reverse", engine.status(behind)
+            yield "reverse", status
             return
         yield "revision", engine.position
         yield "source_revision", engine.position + behind
@@ -210,6 +211,6 @@ class Move:
         yield "lag_seconds", round(lag.seconds, 3)
         yield "transactions", lag.transactions
         yield "synced_at", time.time() - lag.seconds
-        yield "lockstep", engine.status(behind)["lockstep"]
+        yield "lockstep", status["lockstep"]
         yield "foreign_keys", len(engine.destination.ownership.foreign_keys) or None
-        yield from ((name, engine.status(behind).get(name)) for name in SHARED_FIELDS)
+        yield from ((name, status.get(name)) for name in SHARED_FIELDS)
