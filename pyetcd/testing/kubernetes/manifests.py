@@ -68,6 +68,7 @@ def _number_anchors(text: str) -> str:
     pieces, end = [], 0
     for token in yaml.scan(text, yaml.SafeLoader):
         if isinstance(token, yaml.AnchorToken | yaml.AliasToken):
+            assert token.end_mark is not None
             definitions[token.value] += isinstance(token, yaml.AnchorToken)
             pieces += [text[end : token.end_mark.index], f"-{definitions[token.value]}"]
             end = token.end_mark.index
