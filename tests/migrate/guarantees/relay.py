@@ -27,7 +27,7 @@ class Relay(Proxy):
         return not self._reachable.is_set()
 
     def resume(self) -> None:
-        """End a stall. Unlike ``mend``, this method does not end a cut."""
+        """Forward the stalled traffic. A relay that rejects new connections keeps rejecting them."""
         self._passing.set()
 
     def hold_at(self, marker: bytes) -> None:
