@@ -120,6 +120,7 @@ class RenumberedWriter:
             self._writer.cluster.identity.check_still_same()
             self._interrupted = None
             for txn in order.transactions[order.reported : applied]:
+                self._writer.ownership.suspect(kv for _, kv in txn.changes)  # A client can also delete the counter.
                 self._on_applied(txn)
 
     def _merge(self, history: History, needs_floor: bool) -> History:

@@ -65,6 +65,20 @@ def test_lost_response_repeats_no_transaction(pair, monkeypatch, lost):
     assert counted(pair) == VALUES and not pair.destination.ownership.foreign_writes
 
 
+def test_counter_that_a_client_deletes_after_a_lost_response_skips_no_key(pair, monkeypatch):
+    def lose(number, call):
+        if number == 4:
+            pair.there.delete(pair.destination.padding_key)
+            call.status = CallAbandoned(grpc.StatusCode.UNAVAILABLE, "no response")
+
+    for key in VALUES:
+        pair.here.put(key, b"")
+    with pytest.raises(WriteOutcomeUnknown):
+        count_up(pair, monkeypatch, lose)
+    pair.catch_up()
+    pair.assert_equal_above_the_floor()
+
+
 def test_writes_of_other_clients_between_the_transactions_change_no_order(pair, monkeypatch):
     count_up(pair, monkeypatch, lambda *_: pair.there.put(b"theirs", b""))
     assert counted(pair) == VALUES
