@@ -99,6 +99,10 @@ class _Redirection:
             )
         self._apply()
 
+    @property
+    def is_active(self) -> bool:
+        return bool(self._blocks)
+
     def end(self, block: object) -> None:
         self._blocks.pop(block, None)
         if self._blocks:
@@ -157,6 +161,10 @@ def default_cluster(cluster: Cluster | None) -> Iterator[None]:
         yield
     finally:
         _REDIRECTION.end(block)
+
+
+def is_redirected() -> bool:
+    return _REDIRECTION.is_active
 
 
 def describe_users_cluster() -> str:

@@ -11,7 +11,12 @@ import pytest
 from pyetcd_entry.cluster_isolation import SETTING
 
 from pyetcd.testing.kubernetes.control_plane import ControlPlane
-from pyetcd.testing.kubernetes.default_cluster import default_cluster, describe_users_cluster, unguarded_libraries
+from pyetcd.testing.kubernetes.default_cluster import (
+    default_cluster,
+    describe_users_cluster,
+    is_redirected,
+    unguarded_libraries,
+)
 from pyetcd.testing.kubernetes.pytest_order import group_tests, other_tests_first
 
 
@@ -33,6 +38,7 @@ class WideFixtures:
         is_isolated: bool,
     ) -> None:
         self._uses_control_plane = uses_control_plane
+        self._is_isolated = is_isolated
         self._users_cluster = "" if is_isolated else describe_users_cluster()
         self._wide_tests = set(wide_tests if self._users_cluster else ())
         self._groups = group_tests(tests) if self._wide_tests else {}
@@ -69,15 +75,18 @@ class WideFixtures:
     @pytest.hookimpl(trylast=True)
     def pytest_runtest_teardown(self, item: pytest.Item, nextitem: pytest.Item | None) -> None:
         """End the module fixtures of other tests while their cleanup can still reach the user's cluster."""
-        if self.planes or not self._unredirected or nextitem is None:
-            return
-        if self._wide_tests.isdisjoint(group := self._groups.get(nextitem, [])):
-            return
-        later_steps = group[group.index(nextitem) :] if item in group else []
-        if not any(name in self._unredirected for each in later_steps for name in getattr(each, "fixturenames", ())):
+        if self._unredirected and not self.planes and nextitem and self._should_end_scopes(item, nextitem):
             state = getattr(item.session, "_setupstate", None)  # pytest has no public API to end a scope.
             if teardown := getattr(state, "teardown_exact", None):
                 teardown(item.session)
+
+    def _should_end_scopes(self, item: pytest.Item, nextitem: pytest.Item) -> bool:
+        if item not in (group := self._groups.get(nextitem, [])):
+            return not self._wide_tests.isdisjoint(group)
+        later_steps = group[group.index(nextitem) :]
+        names = {name for each in later_steps for name in getattr(each, "fixturenames", ())}
+        is_needed = self._other_tests.intersection(later_steps) or names.intersection(self._unredirected)
+        return nextitem in self._wide_tests and not is_needed
 
     @pytest.hookimpl(wrapper=True)
     def pytest_runtest_makereport(self, item: pytest.Item) -> Generator[None, Any, Any]:
@@ -116,6 +125,8 @@ class WideFixtures:
     def pytest_fixture_setup(self, fixturedef: Any, request: pytest.FixtureRequest) -> Generator[None, Any, Any]:
         if request.scope == "function":
             return (yield)
+        if not (self._users_cluster or self._is_isolated or is_redirected()):
+            self._users_cluster = describe_users_cluster()  # An earlier fixture can create a cluster.
         if plane := self.plane_of(fixturedef.argnames):
             self.add(request, plane)
         elif self._is_other_test or request.fixturename in self._shared.get(request.node, ()):

@@ -63,6 +63,32 @@ class TestSteps:
     def test_skipped(self): ...
     def test_dynamic(self, request): request.getfixturevalue("control_plane_session")
 """
+UNNAMED_USE = """
+import pytest
+
+STATE = []
+
+@pytest.fixture(scope="class")
+def state():
+    STATE.append(1)
+    yield
+    STATE.clear()
+
+class TestSteps:
+    def test_first(self, state): ...
+    def test_before(self): assert STATE
+    def test_wide(self, control_plane_session): ...
+    def test_after(self): assert STATE
+"""
+LATE_CLUSTER = """
+import os, pytest
+
+@pytest.fixture(scope="session", autouse=True)
+def cluster(): os.rename("later", "own")
+
+def test_wide(control_plane_session): ...
+def test_other(): ...
+"""
 CLIENTS = """
 import lightkube, pytest
 from kubernetes import client, config
@@ -142,6 +168,21 @@ def test_class_keeps_its_order_and_fixtures_and_the_summary_names_the_redirected
     output = run_pytest(tmp_path, f"-n{workers}")
     assert "4 passed" in output and "the fixture steps started with your cluster" in output, output
     assert [each for each in output.split() if "::" in each] == ["test_a.py::TestSteps::test_after"]
+
+
+def test_class_fixture_lasts_for_later_tests_that_do_not_request_it(tmp_path):
+    (tmp_path / "conftest.py").write_text(CONFTEST)
+    (tmp_path / "test_a.py").write_text(UNNAMED_USE)
+    assert "4 passed" in (output := run_pytest(tmp_path)), output
+
+
+def test_summary_names_the_redirected_test_if_a_fixture_creates_the_users_cluster(tmp_path, monkeypatch):
+    (tmp_path / "own").rename(tmp_path / "later")
+    monkeypatch.delenv("KUBERNETES_SERVICE_HOST", raising=False)
+    (tmp_path / "conftest.py").write_text(CONFTEST)
+    (tmp_path / "test_a.py").write_text(LATE_CLUSTER)
+    output = run_pytest(tmp_path)
+    assert "2 passed" in output and "test_a.py::test_other" in output, output
 
 
 def test_other_tests_keep_the_users_cluster_with_failed_first(tmp_path):
