@@ -100,7 +100,7 @@ def _apply_baselines(arguments: argparse.Namespace, report: Report, release: Bas
         report.reference = f"etcd {RELEASES[report.version[:3]].version}"
     baseline = Baseline([*arguments.baseline, KUBERNETES_PROFILE if arguments.kubernetes else FULL_PROFILE])
     report.has_old_baseline = _has_old_baseline(arguments)
-    if report.covers_new_kubernetes or not arguments.baseline:
+    if not arguments.baseline or (report.covers_new_kubernetes and not arguments.only):
         baseline.entries.add(NEW_KUBERNETES)
     was_tested = remove_accepted(report.results, baseline).__contains__
     report.accepted, report.fixed = baseline.accepted_count, baseline.fixed(was_tested)

@@ -21,6 +21,7 @@ from ..case_format.requests import compare_and_swap_txn
 from ..kubernetes_versions import NEW_GUARANTEE_SUFFIX, describe_coverage
 from ..targets.target import ManagedTarget, Session, Target, created_by, remote_targets, restore_external_servers
 from ..terminal import pluralize, terminal
+from ..watch_stream_checker import STALE_PROGRESS
 from ..wire.client import Credentials, connect, describe_error
 from ..wire.probe_endpoint import ONLY_KUBERNETES, CannotTest, serves_only_kubernetes
 from .history import Operation, WatchHistory, transaction_keys
@@ -31,7 +32,15 @@ from .paging import PagingClient
 from .races import MAX_ROUNDS, ROUNDS_PER_SECOND, Races, WrongRaceResult
 from .stalled_reader import StalledReader
 from .watch_checker import GUARANTEES, RevisionLog, check_watch, find_log_inconsistency
-from .workload import CALL_SECONDS, FailoverClient, TransactionClient, Watcher, WorkloadConfig, read_log
+from .workload import (
+    CALL_SECONDS,
+    LATE_EVENT_SECONDS,
+    FailoverClient,
+    TransactionClient,
+    Watcher,
+    WorkloadConfig,
+    read_log,
+)
 
 ERROR_FREE, EXCLUSIVE = "error_free", "exclusive"
 CHECKS = ("linearizable", EXCLUSIVE, ERROR_FREE, *GUARANTEES)
@@ -87,9 +96,12 @@ def check_concurrency(
     first = replace(load, slow_readers=not has_old_baseline, allows_stale_progress=has_old_baseline)
     run, violations = _check_workload(session, addresses, first, seconds - later)
     if has_second_part:
-        # Decreasing progress is often a rare race, which must not be blamed on 1.38.
-        load = replace(load, uses_watch_cache=True, allows_stale_progress=True, prefix=load.prefix[:-1] + b"-cached/")
+        load = replace(load, uses_watch_cache=True, prefix=load.prefix[:-1] + b"-cached/")
+        if run.watches and not any(watch.complete for watch in run.watches):  # That violation is already reported.
+            load = replace(load, progress_timeout=LATE_EVENT_SECONDS)
         second, found = _check_workload(session, addresses, load, later)
+        if texts := found.pop(STALE_PROGRESS.guarantee, None):  # This is often a rare race that affects all versions.
+            violations.setdefault(STALE_PROGRESS.guarantee, texts)
         run.new_guarantees = {name + NEW_GUARANTEE_SUFFIX for name in exercised_guarantees(second) | set(found)}
         if second.errors.keys() - run.errors.keys():
             violations[ERROR_FREE + NEW_GUARANTEE_SUFFIX] = found[ERROR_FREE]
@@ -122,7 +134,7 @@ def _check_workload(
                 races.run_round()
                 run.races += 1
         if stalled and run.log:  # Without a log, watches do not work at all.
-            created.keys.add(stalled.key)
+            created.keys.update(stalled.keys)
             writer = FailoverClient(addresses, session.credentials)
             for name, text in stalled.check(stalled.fill_backlog(writer, run.log, seconds)).items():
                 violations.setdefault(name, []).append(text)
@@ -228,7 +240,7 @@ def run_workload(
     for watcher in watchers:
         watcher.expect(run.log)
     end.set()
-    deadline = time.monotonic() + 30
+    deadline = time.monotonic() + load.progress_timeout
     for thread in watching:
         thread.join(deadline - time.monotonic())
     if run.start + 1 in run.log:  # The whole history still exists, so no compaction excuses a gap.

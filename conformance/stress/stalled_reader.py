@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from dataclasses import replace
+from math import ceil
 
 from pyetcd.pb.rpc_pb2 import RequestOp, TxnResponse, WatchRequest, WatchResponse
 
@@ -19,6 +21,7 @@ from .workload import CALL_SECONDS, FailoverClient, WorkloadConfig, read_log, to
 
 WATCHERS = 12  # Each watcher adds a response to the stream for each write.
 MIN_REVISIONS, REVISIONS_PER_SECOND = 300, 100  # The rate lowers the minimum for a very short test.
+WRITERS = 16  # One writer would need too many round trips on a distant cluster.
 IDLE_SECONDS = 0.2  # A busy server needs time to queue the events.
 MAX_REVISIONS = 5000  # This limits the time for reading after a long workload.
 
@@ -28,7 +31,8 @@ class StalledReader:
 
     def __init__(self, connection: FailoverClient, load: WorkloadConfig, start: int) -> None:
         self._connection, self._checker = connection, WatchStreamChecker(load.kubernetes)
-        self._load, self.key = load, load.prefix + b"backlog"
+        self._load = load
+        self.keys = [load.prefix + b"backlog/%d" % number for number in range(WRITERS)]
         self._watch = WatchHistory("stalled reader", load.prefix, load.range_end, start, prev_kv=True)
         self._call = Call(connection.channel, rpc_for("Watch.Watch"), None, [], None, gzip=False, paused=True)
         span = {"key": load.prefix, "range_end": load.range_end}
@@ -44,16 +48,21 @@ class StalledReader:
         self._connection.close()
 
     def fill_backlog(self, writer: FailoverClient, log: RevisionLog, seconds: float) -> RevisionLog:
-        """Write ``key`` until even a slow server has a long backlog, and return ``log`` with all later revisions.
+        """Write ``keys`` until even a slow server has a long backlog, and return ``log`` with all later revisions.
 
         ``seconds`` is the duration of the workload. The method closes ``writer``, and raises grpc.RpcError.
         """
-        minimum, revision = min(MIN_REVISIONS, int(seconds * REVISIONS_PER_SECOND)), 0
-        put = RequestOp(request_put={"key": self.key, "value": b"." * 1000})
-        with closing(writer):
-            for _ in range(max(1, minimum - len(log))):
-                response = writer.call("KV/Txn", compare_and_swap_txn(self.key, revision, put), TxnResponse)
-                revision = response.header.revision
+        missing = min(MIN_REVISIONS, int(seconds * REVISIONS_PER_SECOND)) - len(log)
+
+        def write(key: bytes) -> int:
+            put = RequestOp(request_put={"key": key, "value": b"." * 1000})
+            revision = 0
+            for _ in range(max(1, ceil(missing / WRITERS))):
+                revision = writer.call("KV/Txn", compare_and_swap_txn(key, revision, put), TxnResponse).header.revision
+            return revision
+
+        with closing(writer), ThreadPoolExecutor(WRITERS) as pool:
+            revision = max(pool.map(write, self.keys))
             time.sleep(IDLE_SECONDS)
             return log | read_log(writer, self._load, max(log, default=self._watch.start - 1) + 1, revision)
 

@@ -36,6 +36,7 @@ class WorkloadConfig:
     - ``uses_watch_cache`` selects the requests of Kubernetes 1.38.
     - ``slow_readers`` adds watchers that fill the server's buffers.
     - ``allows_stale_progress`` accepts progress notifications whose revision decreases.
+    - ``progress_timeout`` is the number of seconds in which watchers must reach the workload's last revision.
     """
 
     clients: int = 8
@@ -49,6 +50,7 @@ class WorkloadConfig:
     uses_watch_cache: bool = False
     slow_readers: bool = False
     allows_stale_progress: bool = False
+    progress_timeout: float = 30.0
 
     @property
     def range_end(self) -> bytes:

@@ -64,6 +64,8 @@ def test_older_baseline_keeps_its_result_until_it_is_rewritten(tmp_path, capsys)
     assert run(REJECTS, f"--baseline={path}") == 0
     assert "The tests cover Kubernetes 1.37. Not tested" in capsys.readouterr().err
     assert run(REJECTS, f"--baseline={path}", f"--write-baseline={path}") == 1
+    assert run(STALE, f"--baseline={path}") == 0  # An update of some cases does not enable the other new tests.
+    assert run(REJECTS, f"--write-baseline={path}") == 1
     assert [run(each, f"--baseline={path}") for each in (REJECTS, STALE)] == [0, 1]
 
 
