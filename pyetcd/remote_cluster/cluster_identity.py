@@ -159,6 +159,7 @@ class ClusterIdentity:
 
     def record_write(self, operations: Sequence[rpc.RequestOp], revision: int) -> None:
         with self._lock:
+            was_empty = not self.fingerprint
             for operation in operations[:-MAX_CHANGES]:  # The fingerprint has room for only a few new keys.
                 self.fingerprint.retire(operation.request_put.key or operation.request_delete_range.key)
             for operation in operations[-MAX_CHANGES:]:
@@ -168,6 +169,9 @@ class ClusterIdentity:
                 )
             self.revision = revision
         self._last_check = self.client.endpoint, time.monotonic()
+        if was_empty and self.fingerprint:  # The saved record recognizes only a cluster without keys.
+            with suppress(OSError):  # The periodic save reports this error.
+                self.state_file.save(**self.as_dict())
 
     def record_event(self, event: Any) -> None:
         with self._lock:

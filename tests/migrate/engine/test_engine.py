@@ -173,6 +173,15 @@ def test_merged_transactions_never_get_lower_revisions_and_the_handover_compacts
     assert is_revision_compacted(pair.target, last + 1)
 
 
+def test_empty_destination_is_recognized_after_a_foreign_write_and_a_kill_before_the_first_save(pair):
+    pair.here.put(b"first", b"")
+    pair.begin(exact=True)
+    pair.there.put(b"theirs", b"")
+    identity = ClusterIdentity(pair.target, pair.state, "target", lambda _: None, str)
+    identity.check_endpoints()
+    assert identity.is_verified(pair.target.endpoint)
+
+
 def test_destination_is_still_recognized_after_all_its_keys_are_deleted_and_compacted(pair):
     pair.here.put(b"k", b"")
     pair.begin(exact=False)
