@@ -114,7 +114,8 @@ def compare(milliseconds, folder):
 
 def other_load(load, folder):
     with clusters(folder / "renumbered", 30) as (source, leader, front), Move(source, front, folder / "other") as move:
-        Client(leader.endpoint).put(b"/ready", b"")
+        for server in (leader, leader, source):  # Lockstep ends when a transaction finds its revision taken.
+            Client(server.endpoint).put(b"/ready", server.endpoint.encode())
         assert until(lambda: not move.status()["keeps_lockstep"])
         began = queue_backlog(move.process, source, leader, load)
         first, last = move.status()["revision"], Client(source.endpoint).revision()
