@@ -24,6 +24,13 @@ FULL_PROFILE, KUBERNETES_PROFILE = (Entry("(run)", "profile", name) for name in 
 """The entries with which a baseline records the profile of the run that wrote it."""
 NEW_KUBERNETES = Entry("(run)", "kubernetes", NEW_VERSION)
 """A baseline without this entry was written without the tests for that version."""
+_FIXED_REVISION = "grpc/number_overflow: KV.Range raw 0a016212016118ffffffffffffffffff4220d80d3801 #1"
+_ON_A_USED_SERVER = (
+    Entry(_FIXED_REVISION, "status", "OutOfRange 'etcdserver: mvcc: required revision has been compacted'"),
+    Entry(_FIXED_REVISION, "status", "none"),
+    Entry(_FIXED_REVISION, "messages", "1"),
+)
+"""Before 3.7, etcd takes this malformed request for a read of revision 1752. Changing it would invalidate baselines."""
 
 
 def is_old_baseline(entries: Collection[Entry]) -> bool:
@@ -43,7 +50,7 @@ def release_baseline(version: str) -> list[Entry]:
     """Return the recorded differences between upstream etcd ``version`` and 3.7. Raises CannotTest if unknown."""
     for path in RELEASES.glob("*.jsonl"):
         if version.startswith(f"{path.stem}."):
-            return read_baseline(path)
+            return [*read_baseline(path), *_ON_A_USED_SERVER]
     if version.startswith("3.7."):
         return []
     raise CannotTest(
