@@ -114,7 +114,9 @@ def compare(milliseconds, folder):
 
 def other_load(load, folder):
     with clusters(folder / "renumbered", 30) as (source, leader, front), Move(source, front, folder / "other") as move:
-        for server in (leader, leader, source):  # Lockstep ends when a transaction finds its revision taken.
+        copied = Client(source.endpoint).put(b"/copied", b"")  # The move recognizes the target by this key.
+        assert until(lambda: move.status()["revision"] == copied)
+        for server in (leader, source):
             Client(server.endpoint).put(b"/ready", server.endpoint.encode())
         assert until(lambda: not move.status()["keeps_lockstep"])
         began = queue_backlog(move.process, source, leader, load)
