@@ -29,8 +29,10 @@ class CertKeyPair(NamedTuple):
         return x509.load_pem_x509_certificate(Path(self.cert).read_bytes()).serial_number
 
 
-def _name(common_name: str | None) -> x509.Name:
-    return x509.Name([] if common_name is None else [x509.NameAttribute(NameOID.COMMON_NAME, common_name)])
+def _name(common_name: str | None, organizations: Iterable[str] = ()) -> x509.Name:
+    values = [(NameOID.ORGANIZATION_NAME, each) for each in organizations] + [(NameOID.COMMON_NAME, common_name)]
+    # Go accepts names of more than 64 characters, such as those of Kubernetes service accounts.
+    return x509.Name([x509.NameAttribute(oid, value, _validate=False) for oid, value in values if value is not None])
 
 
 class Authority:
@@ -78,6 +80,7 @@ class Authority:
         ips: Iterable[str] = (),
         usages: Sequence[x509.ObjectIdentifier] = BOTH,
         days: tuple[int, int] = (-1, 30),
+        organizations: Iterable[str] = (),
     ) -> CertKeyPair:
         """Issue a certificate. Write the certificate to ``<stem>.crt`` and its key to ``<stem>.key``.
 
@@ -87,9 +90,10 @@ class Authority:
             dns, ips: The subject alternative names.
             usages: The extended key usages. The default allows both server and client authentication.
             days: The start and the end of the validity period, in days from now.
+            organizations: The subject's organizations, which Kubernetes reads as groups.
         """
         key = ec.generate_private_key(ec.SECP256R1())
-        builder = self._builder(_name(common_name), key, days)
+        builder = self._builder(_name(common_name, organizations), key, days)
         builder = builder.add_extension(x509.ExtendedKeyUsage(list(usages)), False)
         names: list[x509.GeneralName] = [x509.DNSName(name) for name in dns]
         names += [x509.IPAddress(ipaddress.ip_address(address)) for address in ips]

@@ -18,6 +18,9 @@ from pyetcd.launch.tools import find_tool
 KUBE_APISERVER = ("kube-apiserver",)
 READY_SECONDS = 180.0
 RESPONSE_SECONDS = 10.0
+AGGREGATED_DISCOVERY = ",".join(
+    f"application/json;g=apidiscovery.k8s.io;v={version};as=APIGroupDiscoveryList" for version in ("v2", "v2beta1")
+)
 _NEWER_FLAGS = {
     "--shutdown-watch-termination-grace-period": "1s",  # Open watches would delay the shutdown by a minute.
     "--lease-reuse-duration-seconds": "0",  # Etcd.advance() can expire a lease that the API server would reuse.

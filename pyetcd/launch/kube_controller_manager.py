@@ -7,6 +7,8 @@ from collections.abc import Sequence
 from pyetcd.launch.kube_apiserver import KubeAPIServer
 from pyetcd.launch.program import Program
 
+STANDALONE_FLAGS = ("--secure-port=0", "--leader-elect=false", "--kube-api-qps=1000", "--kube-api-burst=1000")
+
 
 class KubeControllerManager(Program):
     """A controller manager that acts as the administrator of ``api_server``, and listens on no port."""
@@ -23,9 +25,6 @@ class KubeControllerManager(Program):
             f"--root-ca-file={self._api_server.certificate}",
             f"--service-account-private-key-file={self._api_server.folder / 'accounts.key'}",
             f"--flex-volume-plugin-dir={self.folder}",  # The default is a system directory, which would be created.
-            "--secure-port=0",
-            "--leader-elect=false",
-            "--kube-api-qps=1000",
-            "--kube-api-burst=1000",
+            *STANDALONE_FLAGS,
             *self.flags,
         ]

@@ -10,16 +10,13 @@ from difflib import get_close_matches
 from http.client import HTTPException
 from typing import Any, NamedTuple
 
-from pyetcd.launch.kube_apiserver import KubeAPIServer
+from pyetcd.launch.kube_apiserver import AGGREGATED_DISCOVERY, KubeAPIServer
 from pyetcd.testing.kubernetes.proxy.request import CANNOT_CONFLICT
 
 WAIT_SECONDS = 60.0
 POLICY_SECONDS = 1.2  # The API server reloads admission policies once a second.
 CRDS = b"/registry/apiextensions.k8s.io/customresourcedefinitions/"
 EVENTS = b"/registry/events/"
-_DISCOVERY = ",".join(
-    f"application/json;g=apidiscovery.k8s.io;v={version};as=APIGroupDiscoveryList" for version in ("v2", "v2beta1")
-)
 _IRREGULAR_PATHS = {
     "apiservices": "apiregistration.k8s.io/apiservices",
     "customresourcedefinitions": "apiextensions.k8s.io/customresourcedefinitions",
@@ -98,7 +95,9 @@ class APIClient:
     def resources(self) -> list[Resource]:
         """Return the stored resources, with the preferred group and version first."""
         groups = [
-            each for path in ("/api", "/apis") for each in json.loads(self.send(path, None, _DISCOVERY)[1])["items"]
+            each
+            for path in ("/api", "/apis")
+            for each in json.loads(self.send(path, None, AGGREGATED_DISCOVERY)[1])["items"]
         ]
         return [
             self._resource(group["metadata"].get("name", ""), version["version"], each)

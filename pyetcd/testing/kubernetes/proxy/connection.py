@@ -13,6 +13,7 @@ from twisted.internet.protocol import Protocol
 from zope.interface import classImplements
 
 from pyetcd.testing.kubernetes.proxy.request import Headers, Request
+from pyetcd.transport.net.tls_transport import TLSTransport
 
 BODY_BYTES = 32 << 20  # The API server itself accepts 3 MiB.
 _HEAD_BYTES = 1 << 20
@@ -97,6 +98,11 @@ class Relay:
         self._held: h11.Response | None = None
         self._body = bytearray()  # of the request, and then of a held response
         self._is_closed = False
+
+    def attach(self, client: TLSTransport, server: TLSTransport) -> None:
+        client.resumeProducing()
+        server.attach_protocol(self.server)
+        client.attach_protocol(self.client)
 
     def _close(self) -> None:
         if not self._is_closed:

@@ -10,6 +10,7 @@ from __future__ import annotations
 import ssl
 from collections.abc import Callable
 from functools import partial
+from pathlib import Path
 from typing import Any
 
 from twisted.internet.defer import CancelledError, Deferred
@@ -66,12 +67,54 @@ class Listener(Factory):
         self.disconnect_all()
 
 
-class APIProxy(Listener):
+def serving_context(certificate: Path, key: Path, client_authority: str) -> ssl.SSLContext:
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(certificate, key)
+    context.set_alpn_protocols(["http/1.1"])
+    if client_authority:
+        context.load_verify_locations(client_authority)
+        context.verify_mode = ssl.CERT_OPTIONAL
+        context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+    return context
+
+
+class TLSProxy(Listener):
+    """Opens one connection to the API server for each client. While ``is_accepting`` is false, it rejects clients."""
+
+    is_accepting = True
+    _identity: ssl.SSLContext
+
+    def buildProtocol(self, addr: Any) -> Protocol:
+        return _Handshake(self, self._identity)
+
+    async def relay(self, client: TLSTransport, certificate: Any) -> None:
+        try:
+            host, port, context = self._destination(certificate)
+            handshake = ClientHandshake(context, host)
+            await connectProtocol(TCP4ClientEndpoint(self.reactor, host, port), handshake)
+            self.track(handshake.transport)
+            server = await handshake.done
+        except (OSError, ConnectError, CancelledError, ConnectingCancelledError):
+            client.abortConnection()
+            return
+        if client.transport.connected:
+            self._join(client, server, certificate)
+        else:
+            server.abortConnection()
+
+    def _destination(self, certificate: Any) -> tuple[str, int, ssl.SSLContext]:
+        """Return the API server's host and port, and the TLS settings for the client that has ``certificate``."""
+        raise NotImplementedError
+
+    def _join(self, client: TLSTransport, server: TLSTransport, certificate: Any) -> None:
+        raise NotImplementedError
+
+
+class APIProxy(TLSProxy):
     """Passes each request to ``intercept``, which can change it.
 
     Attributes:
         kubeconfig: The administrator's kubeconfig file for this port.
-        is_accepting: While false, new connections are closed.
     """
 
     def __init__(self, server: KubeAPIServer, name: str, intercept: Callable[[Request], Exchange]) -> None:
@@ -79,39 +122,19 @@ class APIProxy(Listener):
         self._server, self._intercept, self._number = server, intercept, free_port()
         self.url = f"https://127.0.0.1:{self._number}"
         self.kubeconfig = server._write_kubeconfig(f"{name}.kubeconfig", self.url)
-        self.is_accepting = True
 
     def listen(self, reactor: Any) -> None:
         self._trust = self._server._client_context()
-        self._identity = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        self._identity.load_cert_chain(self._server.certificate, self._server._key)
-        self._identity.set_alpn_protocols(["http/1.1"])
-        if authority := parse_flags(self._server.flags).get("--client-ca-file", [""])[-1]:
-            self._identity.load_verify_locations(authority)
-            self._identity.verify_mode = ssl.CERT_OPTIONAL
-            self._identity.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+        authority = parse_flags(self._server.flags).get("--client-ca-file", [""])[-1]
+        self._identity = serving_context(self._server.certificate, self._server._key, authority)
         self.reactor, self._port = reactor, reactor.listenTCP(self._number, self, 1024, "127.0.0.1")
 
-    def buildProtocol(self, addr: Any) -> Protocol:
-        return _Handshake(self, self._identity)
+    def _destination(self, certificate: Any) -> tuple[str, int, ssl.SSLContext]:
+        return "127.0.0.1", self._server.port, self._trust
 
-    async def relay(self, client: TLSTransport, certificate: Any) -> None:
-        handshake = ClientHandshake(self._trust, "127.0.0.1")
-        try:
-            await connectProtocol(TCP4ClientEndpoint(self.reactor, "127.0.0.1", self._server.port), handshake)
-            self.track(handshake.transport)
-            server = await handshake.done
-        except (OSError, ConnectError, CancelledError, ConnectingCancelledError):
-            client.abortConnection()
-            return
-        if not client.transport.connected:
-            server.abortConnection()
-            return
-        relay = Relay(partial(self._impersonate, certificate) if certificate else self._intercept)
+    def _join(self, client: TLSTransport, server: TLSTransport, certificate: Any) -> None:
         client.registerProducer(server, True)
-        client.resumeProducing()
-        server.attach_protocol(relay.server)
-        client.attach_protocol(relay.client)
+        Relay(partial(self._impersonate, certificate) if certificate else self._intercept).attach(client, server)
 
     def _impersonate(self, certificate: Any, request: Request) -> Exchange:
         subject = [(name, value.encode()) for part in certificate["subject"] for name, value in part]
@@ -132,7 +155,7 @@ class _RefusedImpersonation(Exchange):
 class _Handshake(Protocol):
     transport: Any
 
-    def __init__(self, proxy: APIProxy, context: ssl.SSLContext) -> None:
+    def __init__(self, proxy: TLSProxy, context: ssl.SSLContext) -> None:
         self._proxy = proxy
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_side=True)

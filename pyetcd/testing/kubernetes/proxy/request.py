@@ -37,6 +37,10 @@ class Request:
         is_watch = watch or self.query.get("watch", "0").lower() not in ("0", "false")
         self.verb = _WRITES.get(method) or ("watch" if is_watch else "get" if self.name else "list")
 
+    @property
+    def resource(self) -> str:
+        return f"{self.plural}.{self.group}".rstrip(".")
+
     def header(self, name: bytes) -> bytes:
         return dict(self.headers).get(name, b"")
 
