@@ -45,6 +45,7 @@
 #+  make kubernetes          Run kube-apiserver and its storage tests against etcd and pyetcd.
 #+                             Example: KUBERNETES="--only script"
 #+  make operators           Run the example tests for Kubernetes operators. Builds Kubernetes first.
+#+  make envtest             Check that `pyetcd envtest` finds a Go controller's bugs. Requires Go and micromamba.
 #+  make exploration         Explore faults in a kopf and a Go operator, and test Helm. Requires Go and micromamba.
 #+                             Example: PYTEST="-k benchmark"
 #+  make oldest              Run a representative set of tests with the oldest supported version of each dependency.
@@ -278,6 +279,10 @@ exploration: $(VENV)/.installed-test backup-peers build/helm/bin/helm
 
 build/helm/bin/helm:
 	micromamba create --yes --quiet --prefix "$(CURDIR)/build/helm" --override-channels --channel conda-forge kubernetes-helm
+
+.PHONY: envtest
+envtest: $(VENV)/.installed-test backup-peers
+	$(RUN_TESTS) $(CACHE) tests/envtest/go_suite.py $(PYTEST)
 
 .PHONY: operators
 operators: $(VENV)/.installed-test

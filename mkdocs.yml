@@ -88,6 +88,7 @@ nav:
           - guides/testing/kubernetes-operators.md
           - guides/testing/kubernetes-setup.md
           - guides/testing/fault-exploration.md
+          - guides/testing/envtest.md
       - Test a server:
           - guides/conformance/conformance-testing.md
           - guides/conformance/fault-injection.md

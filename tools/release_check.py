@@ -43,6 +43,7 @@ STAGES = {
     "backup-faults": Stage("BACKUP=--first {seed}00", ("micromamba",)),
     "duel": Stage("DUEL_SEED={seed}00"),
     "exploration": Stage(programs=("micromamba",)),
+    "envtest": Stage(programs=("micromamba",)),
     "upstream": Stage("UPSTREAM=--jobs 2"),  # Many of these tests allow only ten seconds to start a cluster.
     "mixed": Stage(),
     "upgrade": Stage(),

@@ -32,7 +32,7 @@ LAYERS = {
     "operations.request_telemetry": 19, "operations.debug": 19,
     "server.datadir": 20, "server.joining": 21, "server": 22, "server.mirror": 23, "server.process": 23, "service": 23,
     "cli": 24, "testing": 24,
-    "pytest_plugin": 25, "twistd": 25,
+    "pytest_plugin": 25, "twistd": 25, "envtest": 25,
 }  # fmt: skip
 MIGRATION_LAYERS = {
     "errors": 0, "background_task_names": 0, "formatting": 0, "local_host": 0, "mirror_interface": 0,

@@ -1,0 +1,1 @@
+"""``pyetcd envtest`` runs unchanged Go envtest suites, and injects faults (docs/guides/testing/envtest.md)."""

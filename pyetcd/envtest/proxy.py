@@ -1,0 +1,74 @@
+"""The proxy that takes the API server's port, and injects the faults."""
+
+from __future__ import annotations
+
+import ssl
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from typing import Any
+
+from twisted.internet.error import CannotListenError
+
+from pyetcd.envtest.api_server import APIServer
+from pyetcd.envtest.delay_line import DelayLine
+from pyetcd.envtest.lag import Lag
+from pyetcd.envtest.lost_responses import LostResponses
+from pyetcd.envtest.run_directory import RunDirectory, Settings
+from pyetcd.testing.background_loop import BackgroundLoop
+from pyetcd.testing.kubernetes.proxy.connection import Exchange, Relay
+from pyetcd.testing.kubernetes.proxy.listener import TLSProxy, serving_context
+from pyetcd.testing.kubernetes.proxy.request import Request
+from pyetcd.transport.net.tls_transport import TLSTransport
+
+
+class FaultProxy(TLSProxy):
+    def __init__(self, server: APIServer, lag: Lag | None, losses: LostResponses) -> None:
+        super().__init__()
+        self._server = server
+        self._lag = lag
+        self._losses = losses
+        self._identity = serving_context(server.certificate, server.key, server.client_authority)
+
+    def listen(self, reactor: Any) -> None:
+        self.reactor = reactor
+        try:
+            self._port = reactor.listenTCP(self._server.public_port, self, 1024, self._server.bind_address)
+        except CannotListenError as error:
+            raise OSError(str(error)) from None
+
+    def _destination(self, certificate: Any) -> tuple[str, int, ssl.SSLContext]:
+        subject = [each for part in certificate["subject"] for each in part] if certificate else []
+        groups = [value for name, value in subject if name == "organizationName"]
+        context = self._server.context_of(dict(subject).get("commonName", ""), groups)
+        return self._server.host, self._server.port, context
+
+    def _join(self, client: TLSTransport, server: TLSTransport, certificate: Any) -> None:
+        line = DelayLine(self.reactor, client, server)
+
+        def intercept(request: Request) -> Exchange:
+            relay.client.transport = line
+            line.seconds = 0.0
+            if self._lag and request.verb == "watch" and request.plural:
+                return self._lag.intercept(request, line)
+            return self._losses.intercept(request)
+
+        relay = Relay(intercept)
+        relay.attach(client, server)
+
+
+@contextmanager
+def running_proxy(server: APIServer, settings: Settings, run: RunDirectory) -> Iterator[None]:
+    with closing(BackgroundLoop("proxy")) as loop:
+        lag = Lag(server, settings, run, loop.reactor) if settings.lag else None
+        proxy = FaultProxy(
+            server, lag, LostResponses(settings.lost_share, f"{settings.seed}/{server.folder.name}", run)
+        )
+
+        async def listen() -> None:
+            proxy.listen(loop.reactor)
+
+        loop.run(listen())
+        try:
+            yield
+        finally:
+            loop.reactor.callFromThread(proxy.close)

@@ -1,0 +1,92 @@
+"""The program that envtest starts in place of etcd and kube-apiserver.
+
+Its arguments are the run directory, the server's name, the ID of the test process, and the server's flags. envtest
+leaves its servers running after a panic, so the wrapper also stops when the test process or the run has ended.
+"""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Sequence
+from contextlib import ExitStack, closing
+from pathlib import Path
+
+from pyetcd.envtest.programs import API_SERVER, ETCD, find_program
+from pyetcd.envtest.run_directory import RunDirectory, Settings
+from pyetcd.envtest.stop_signals import stop_signals
+from pyetcd.errors import sentence
+from pyetcd.launch import watchdog
+from pyetcd.launch.python_subprocess import python_module
+from pyetcd.launch.temporary_process import inherited_environment, start_process
+
+POLL_SECONDS = 0.1
+LOG_ADVICE = "To see its log, set KUBEBUILDER_ATTACH_CONTROL_PLANE_OUTPUT=true."
+
+
+def main(path: str, name: str, parent: str, *flags: str) -> int:
+    run = RunDirectory(Path(path))
+    try:
+        settings = run.read_settings()
+        program = python_module("pyetcd.cli.main") if name == ETCD else (find_program(name, settings.api_server),)
+        command = [*program, *flags]
+        if {"--help", "-h", "--version"}.intersection(flags):  # envtest looks for supported flags in the help.
+            os.execve(command[0], command, inherited_environment())
+        for process in watchdog.running(os.getpid()):
+            run.record("process", process)
+        with stop_signals() as signals, ExitStack() as stack:
+            server = _start_server(run, settings, name, command, stack)
+            run.record("store" if name == ETCD else "api_server", command[0])
+            status = _wait(server, lambda: bool(signals) or os.getppid() != int(parent) or run.has_ended())
+    except OSError as error:  # This is only a note, because envtest tries to start its servers several times.
+        run.record("note", message := f"Cannot start {name}: {sentence(error)}")
+        print(f"pyetcd envtest: {message}", file=sys.stderr)
+        return 1
+    if status:
+        run.record("note", f"{name} exited with status {status}. {LOG_ADVICE}")
+        if name == API_SERVER:
+            run.record("failed_api_server", command[0])
+    return int(bool(status))
+
+
+def _start_server(
+    run: RunDirectory, settings: Settings, name: str, command: Sequence[str], stack: ExitStack
+) -> subprocess.Popen[bytes]:
+    has_faults = bool(settings.lag or settings.lost_share)
+    if name == ETCD or not (has_faults or settings.controller_manager):
+        return _start(command, stack)
+    # These imports are slow, and envtest waits for four runs of this program at each start.
+    from pyetcd.envtest.api_server import APIServer
+    from pyetcd.envtest.garbage_collector import GarbageCollector
+
+    package = os.path.relpath(os.getcwd(), settings.working_directory)
+    server = APIServer(command, run.create_server_directory(package), is_behind_proxy=has_faults)
+    process = _start(server.command, stack)
+    if has_faults:
+        from pyetcd.envtest.proxy import running_proxy
+
+        stack.enter_context(running_proxy(server, settings, run))
+    if settings.controller_manager:
+        stack.enter_context(closing(GarbageCollector(server, settings.controller_manager, run)))
+    return process
+
+
+def _start(command: Sequence[str], stack: ExitStack) -> subprocess.Popen[bytes]:
+    # envtest signals the wrapper's whole process group, and a second SIGTERM would cut the store's shutdown short.
+    process = stack.enter_context(start_process(command, stdin=subprocess.DEVNULL, process_group=0))
+    stack.callback(process.kill)
+    stack.callback(watchdog.end, set(watchdog.running(process.pid)))
+    return process
+
+
+def _wait(server: subprocess.Popen[bytes], should_stop: Callable[[], bool]) -> int:
+    """Return the exit status if the server exits by itself, and otherwise 0."""
+    while server.poll() is None and not should_stop():
+        time.sleep(POLL_SECONDS)
+    return 0 if should_stop() else server.returncode
+
+
+if __name__ == "__main__":
+    sys.exit(main(*sys.argv[1:]))

@@ -1,0 +1,82 @@
+"""``pyetcd envtest`` with a real API server."""
+
+import json
+import time
+
+import pytest
+import yaml
+
+from pyetcd.launch.polling import poll
+from tests.envtest.runs import CONFIG_MAPS, PATIENCE, owned, suite
+from tests.testing.control_plane.planes import CRD_FILE, WORKLOAD, assets
+
+pytestmark = pytest.mark.all
+PROTOBUF = {"Accept": "application/vnd.kubernetes.protobuf"}
+
+
+@pytest.fixture(autouse=True)
+def programs(monkeypatch):
+    monkeypatch.setenv(*assets().popitem())
+
+
+def test_lag_delays_only_the_selected_resource_and_keeps_the_order(tmp_path):
+    names = [f"map{number}" for number in range(20)]
+    with suite(tmp_path, "--lag=1s", "--only=cm,ConfigMap", "--only=typo") as run:
+        with run.api.open("GET", f"{CONFIG_MAPS}?watch=true") as watch:
+            for name in names:
+                last_write = time.monotonic()
+                assert run.api.status("POST", CONFIG_MAPS, owned(name)) == 201
+            assert [json.loads(watch.readline())["object"]["metadata"]["name"] for _ in names] == names
+            assert time.monotonic() - last_write > 0.9
+        with run.api.open("GET", "/api/v1/namespaces?watch=true") as watch:
+            assert b"ADDED" in watch.readline()
+    assert run.status == 0 and "Delayed 20 watch events by 1 s.\n  configmaps: 20\n" in run.summary
+    assert run.summary.count("Warning") == 1 and "--only typo" in run.summary
+
+
+@pytest.mark.filterwarnings("ignore:Attribute's length")
+def test_proxy_keeps_identities_and_loses_only_real_creations_with_a_controller(tmp_path):
+    with suite(tmp_path, "--lost-responses=100%", "--seed=7") as run:
+        api, review = run.api, ("POST", "/apis/authentication.k8s.io/v1/selfsubjectreviews", {"metadata": {}})
+        user = run.user(name := "system:serviceaccount:default:" + "a" * 60, "readers")
+        identity = user.json(*review)["status"]["userInfo"]
+        assert (identity["username"], identity["groups"]) == (name, ["readers", "system:authenticated"])
+        assert user.status(*review, {"Impersonate-User": "other"}) == run.user("").status("GET", CONFIG_MAPS) == 403
+        assert api.json(*review, {"Impersonate-User": "other"})["status"]["userInfo"]["username"] == "other"
+
+        for name, headers in (("json", {}), ("protobuf", PROTOBUF)):
+            assert api.status("POST", f"{CONFIG_MAPS}?dryRun=All", owned(name), headers) == 201
+            assert api.status("POST", CONFIG_MAPS, owned(f"{name}-shared", controller=False), headers) == 201
+            assert [api.status("POST", CONFIG_MAPS, owned(name), headers) for _ in range(2)] == [500, 409]
+        apply = (
+            f"{CONFIG_MAPS}/applied?fieldManager=a",
+            owned("applied"),
+            {"Content-Type": "application/apply-patch+yaml"},
+        )
+        assert [api.status("PATCH", *apply) for _ in range(2)] == [500, 200]
+    lines = "".join(f"  create configmaps default/{name}\n" for name in ("json", "protobuf", "applied"))
+    assert run.summary.endswith(f"Lost 3 responses with --seed 7.\n{lines}")
+
+
+def test_gc_deletes_namespaces_and_dependents_of_a_new_crd_but_leaves_workloads_alone(tmp_path):
+    greetings = "/apis/example.org/v1/namespaces/default/greetings"
+    deployments = "/apis/apps/v1/namespaces/default/deployments"
+    named = {"metadata": {"name": "owner"}}
+    with suite(tmp_path, "--gc") as run:
+        api = run.api
+        assert api.status("POST", deployments, named | {"spec": WORKLOAD}) == 201
+        assert api.status("POST", "/api/v1/namespaces", named) == 201
+        assert api.status("DELETE", "/api/v1/namespaces/owner") == 200
+        assert poll(lambda: api.status("GET", "/api/v1/namespaces/owner") == 404, PATIENCE)
+
+        api.status(
+            "POST", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", yaml.safe_load(CRD_FILE.read_text())
+        )
+        assert poll(lambda: api.status("GET", greetings) == 200, PATIENCE)
+        kind = {"apiVersion": "example.org/v1", "kind": "Greeting"}
+        uid = api.json("POST", greetings, kind | named)["metadata"]["uid"]
+        assert api.status("POST", CONFIG_MAPS, owned("dependent", uid=uid, **kind)) == 201
+        assert api.status("DELETE", f"{greetings}/owner") == 200
+        assert poll(lambda: api.status("GET", f"{CONFIG_MAPS}/dependent") == 404, PATIENCE)
+        assert api.json("GET", f"{deployments}/owner")["status"] == {}
+    assert run.status == 0, run.summary

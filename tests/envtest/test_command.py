@@ -1,0 +1,98 @@
+"""The options, exit status and cleanup of ``pyetcd envtest``, with a script in place of the API server."""
+
+import os
+import signal
+
+import pytest
+
+from pyetcd.cli.main import main
+from pyetcd.envtest.programs import find_program
+from pyetcd.launch import watchdog
+from tests.envtest.runs import PATIENCE, start
+
+SERVER = '"$TEST_ASSET_KUBE_APISERVER"'
+
+
+def install(directory, script):
+    directory.mkdir(parents=True, exist_ok=True)
+    (path := directory / "kube-apiserver").write_text(f"#!/bin/sh\n{script}\n")
+    path.chmod(0o755)
+    return str(path)
+
+
+@pytest.fixture(autouse=True)
+def no_programs(tmp_path, monkeypatch):
+    for name in ("PATH", "XDG_CACHE_HOME", "KUBEBUILDER_ASSETS"):
+        monkeypatch.setenv(name, str(tmp_path))
+    monkeypatch.chdir(tmp_path)
+
+
+@pytest.mark.parametrize(
+    ("arguments", "message"),
+    [
+        ("--", "missing command"),
+        ("--lag=soon -- true", "invalid duration"),
+        ("--lost-responses=20 -- true", "expected a share from 0 to 1"),
+        ("--lost-responses=nan -- true", "expected a share from 0 to 1"),
+        ("--lag=1 --only=, -- true", "expected resources"),
+        ("--only=pods -- true", "Also pass --lag"),
+        ("--seed=1 -- true", "Also pass --lost-responses"),
+    ],
+)
+def test_bad_option_is_a_usage_error(arguments, message, capsys):
+    with pytest.raises(SystemExit, match="2"):
+        main(["envtest", *arguments.split()])
+    assert message in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("arguments", "status", "message"),
+    [
+        (["--", "absent"], 127, "cannot run 'absent'"),
+        (["--gc", "--", "/bin/sh"], 1, "pyetcd tools install kube-controller-manager"),
+        (["--", "/bin/sh", "-c", f"{SERVER} --help 2>&1; true"], 1, "pyetcd tools install kube-apiserver"),
+        (["--", "/bin/sh", "-c", "true"], 1, "started no API server"),
+        (["/bin/sh", "-c", "exit 3"], 3, "started no API server"),
+    ],
+)
+def test_run_without_an_api_server_fails_with_the_reason(arguments, status, message, capsys):
+    assert main(["envtest", *arguments]) == status
+    assert message in capsys.readouterr().err
+
+
+def test_api_server_that_fails_to_start_fails_a_suite_that_ignores_it(tmp_path, capsys):
+    install(tmp_path, "exit 4")
+    assert main(["envtest", "--", "/bin/sh", "-c", f"{SERVER}; true"]) == 1
+    assert "kube-apiserver exited with status 4" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(("ending", "status"), [("true", 0), ("exit 3", 3), ("kill -9 $$", 137)])
+def test_assets_of_a_makefile_get_unchanged_flags_and_the_status_is_the_commands(tmp_path, capfd, ending, status):
+    install(tmp_path / "own assets", 'echo "$@"')
+    script = f"KUBEBUILDER_ASSETS='own assets' {SERVER} --secure-port=1; {ending}"
+    assert main(["envtest", "--", "/bin/sh", "-c", script]) == status
+    assert capfd.readouterr().out == "--secure-port=1\n"
+
+
+def test_api_server_of_the_suite_takes_precedence_over_an_installed_one(tmp_path, monkeypatch):
+    (tmp_path / "go.mod").touch()
+    (tmp_path / "package").mkdir()
+    monkeypatch.chdir("package")
+    for directory in ("pyetcd/tools/bin", "bin/k8s/1.34.1-linux-amd64", "."):
+        assert install(tmp_path / directory, "") == find_program("kube-apiserver", "")
+    with pytest.raises(FileNotFoundError, match="unset TEST_ASSET_KUBE_APISERVER"):
+        find_program("kube-apiserver", "absent")
+
+
+@pytest.mark.parametrize("ending", ["panic", "SIGINT", "SIGTERM", "SIGKILL"])
+def test_no_server_outlives_its_suite(tmp_path, ending):
+    install(tmp_path, "echo $$; exec /bin/sleep 1000")
+    with start("--", "/bin/sh", "-c", f"({SERVER} & read line); read line") as process:
+        server = set(watchdog.running(int(process.stdout.readline())))
+        if ending == "panic":  # The command continues, as it does with the next Go package.
+            print(file=process.stdin, flush=True)
+        else:
+            (os.killpg if ending == "SIGINT" else os.kill)(process.pid, signal.Signals[ending])
+        assert server and not watchdog.wait(server, PATIENCE)
+        summary = process.communicate(timeout=PATIENCE)[1]
+    assert ending == "SIGKILL" or "Ran 1 API server" in summary
