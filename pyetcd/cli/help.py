@@ -30,7 +30,7 @@ def main(arguments: Sequence[str]) -> int:
     parser = build_parser()
     names = parser.parse_args(arguments).names
     if not names:
-        commands = "".join(f"  {name:<13}{summary}\n" for name, summary in SUMMARIES.items())
+        commands = "".join(f"  {name:<13}{summary}\n" for name, summary in SUMMARIES.items() if name != "help")
         sys.stdout.write(OVERVIEW.format(commands=commands))
         return 0
     if names[0] not in SUB_COMMANDS:
