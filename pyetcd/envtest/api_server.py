@@ -9,14 +9,12 @@ from __future__ import annotations
 import json
 import ssl
 from collections.abc import Sequence
-from http.client import HTTPException, HTTPSConnection
 from pathlib import Path
 
+from pyetcd.envtest.readiness import APIConnection, address_of
 from pyetcd.launch.certificates import Authority, CertKeyPair
 from pyetcd.launch.kube_apiserver import RESPONSE_SECONDS, parse_flags
 from pyetcd.launch.ports import free_port
-
-_LOOPBACK = {"0.0.0.0": "127.0.0.1", "::": "::1"}
 
 
 class APIServer:
@@ -26,8 +24,7 @@ class APIServer:
         given = {name: values[-1] for name, values in parse_flags(command).items()}
         self.folder = folder
         self.bind_address = given.get("--bind-address") or "127.0.0.1"
-        self.host = _LOOPBACK.get(self.bind_address, self.bind_address)
-        self.public_port = int(given.get("--secure-port") or 6443)
+        self.host, self.public_port = address_of(command)
         self.port = free_port() if is_behind_proxy else self.public_port
         directory = Path(given.get("--cert-dir", ""))
         self.certificate = Path(given.get("--tls-cert-file") or directory / "apiserver.crt").absolute()
@@ -48,8 +45,8 @@ class APIServer:
             self._contexts[key] = self._context(pair)
         return self._contexts[key]
 
-    def connect(self) -> AdminConnection:
-        return AdminConnection(self.host, self.port, timeout=RESPONSE_SECONDS, context=self._context(self._admin))
+    def connect(self) -> APIConnection:
+        return APIConnection(self.host, self.port, timeout=RESPONSE_SECONDS, context=self._context(self._admin))
 
     def write_kubeconfig(self) -> Path:
         host = f"[{self.host}]" if ":" in self.host else self.host
@@ -72,16 +69,3 @@ class APIServer:
         if client:
             context.load_cert_chain(*client)
         return context
-
-
-class AdminConnection(HTTPSConnection):
-    def read(self, path: str, accept: str = "application/json") -> bytes | None:
-        """Return the body of a successful GET request, or None."""
-        try:
-            self.request("GET", path, headers={"Accept": accept})
-            response = self.getresponse()
-            body = response.read()
-        except (OSError, HTTPException):
-            self.close()
-            return None
-        return body if response.status == 200 else None

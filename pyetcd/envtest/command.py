@@ -84,7 +84,12 @@ def build_parser() -> CommandParser:
         allow_abbrev=False,
     )
     add = parser.add_argument
-    add("--lag", type=Duration(), metavar="DURATION", help="Delay watch events by this time (default: no delay).")
+    add(
+        "--lag",
+        type=Duration(),
+        metavar="DURATION",
+        help="Delay watch events by this time, such as 200ms (default: no delay).",
+    )
     add(
         "--only",
         type=_resources,

@@ -44,7 +44,7 @@ class Lag:
             watch.seconds = 0.0
 
     def _describe(self, request: Request) -> Resource:
-        """Look up the kind and the short names, so that ``--only`` accepts the names that kubectl accepts."""
+        """Look up the kind and the short names, so that ``--only`` accepts them too."""
         path = "/".join(request.path.split("/")[: 4 if request.group else 3])
         plain = Resource(request.group, path.rpartition("/")[2], request.plural, "", (), False, b"")
         if (path, request.plural) not in self._resources:

@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import json
+import os
 from collections import Counter
+from functools import cached_property
 from random import Random
 from typing import Any
 
 from google.protobuf.empty_pb2 import Empty
 from google.protobuf.unknown_fields import UnknownFieldSet
 
-from pyetcd.envtest.run_directory import RunDirectory
+from pyetcd.envtest.run_directory import RunDirectory, Settings
 from pyetcd.pb.nesting_limit import submessages
 from pyetcd.testing.kubernetes.exploration.watch_stream import status_object
 from pyetcd.testing.kubernetes.proxy.connection import Exchange, Response
@@ -25,14 +27,19 @@ _FAILURE = Response(500, [(b"content-type", b"application/json")], json.dumps(_S
 class LostResponses:
     """Chooses by a creation's position among those of its resource, because names often differ between runs."""
 
-    def __init__(self, share: float, seed: str, run: RunDirectory) -> None:
-        self._share = share
-        self._seed = seed
+    def __init__(self, settings: Settings, run: RunDirectory) -> None:
+        self._settings = settings
         self._run = run
         self._creations = Counter[str]()
 
+    @cached_property
+    def _seed(self) -> str:
+        """This is chosen at the first creation, so that a failed start does not change the later servers' seeds."""
+        package = os.path.relpath(os.getcwd(), self._settings.working_directory)
+        return f"{self._settings.seed}/{self._run.claim_name(package)}"
+
     def intercept(self, request: Request) -> Exchange:
-        if not (self._share and request.is_write) or request.subresource or "dryRun" in request.query:
+        if not (self._settings.lost_share and request.is_write) or request.subresource or "dryRun" in request.query:
             return Exchange()
         request.replace_header(b"accept-encoding", b"identity")
         return _Write(self, request.resource)
@@ -41,7 +48,7 @@ class LostResponses:
         if not has_controller(response.body):
             return response
         self._creations[resource] += 1
-        if Random(f"{self._seed}/{resource}/{self._creations[resource]}").random() >= self._share:
+        if Random(f"{self._seed}/{resource}/{self._creations[resource]}").random() >= self._settings.lost_share:
             return response
         metadata = read_metadata(response.body) or {}
         name = "/".join(filter(None, (metadata.get("namespace"), metadata.get("name"))))

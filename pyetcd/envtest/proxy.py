@@ -14,6 +14,8 @@ from pyetcd.envtest.delay_line import DelayLine
 from pyetcd.envtest.lag import Lag
 from pyetcd.envtest.lost_responses import LostResponses
 from pyetcd.envtest.run_directory import RunDirectory, Settings
+from pyetcd.operations.logs.logger import Logger
+from pyetcd.server.process.os_setup import raise_file_limit
 from pyetcd.testing.background_loop import BackgroundLoop
 from pyetcd.testing.kubernetes.proxy.connection import Exchange, Relay
 from pyetcd.testing.kubernetes.proxy.listener import TLSProxy, serving_context
@@ -58,11 +60,10 @@ class FaultProxy(TLSProxy):
 
 @contextmanager
 def running_proxy(server: APIServer, settings: Settings, run: RunDirectory) -> Iterator[None]:
+    raise_file_limit(Logger())  # Each watch needs two sockets.
     with closing(BackgroundLoop("proxy")) as loop:
         lag = Lag(server, settings, run, loop.reactor) if settings.lag else None
-        proxy = FaultProxy(
-            server, lag, LostResponses(settings.lost_share, f"{settings.seed}/{server.folder.name}", run)
-        )
+        proxy = FaultProxy(server, lag, LostResponses(settings, run))
 
         async def listen() -> None:
             proxy.listen(loop.reactor)

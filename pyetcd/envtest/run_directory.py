@@ -10,9 +10,7 @@ from hashlib import sha256
 from pathlib import Path
 from typing import Any, Literal
 
-EntryKind = Literal[
-    "process", "store", "api_server", "failed_api_server", "matched", "delayed", "lost", "note", "error"
-]
+EntryKind = Literal["process", "store", "attempt", "api_server", "matched", "delayed", "lost", "note", "error"]
 
 
 @dataclass(frozen=True)
@@ -45,13 +43,13 @@ class RunDirectory:
     def has_ended(self) -> bool:
         return not self._settings.exists()
 
-    def create_server_directory(self, package: str) -> Path:
-        """Return a new directory for the next API server of a Go package. Its name is the same in each run."""
+    def claim_name(self, package: str) -> str:
+        """Return a name for the next API server of a Go package. The sequence is the same in each run."""
         prefix, number = sha256(json.dumps(package).encode()).hexdigest()[:16], 0
         while True:
             with suppress(FileExistsError):
                 (path := self.path / f"{prefix}-{number}").mkdir()
-                return path
+                return path.name
             number += 1
 
     def record(self, kind: EntryKind, subject: object, count: int = 1) -> None:

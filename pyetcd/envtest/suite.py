@@ -28,6 +28,8 @@ def run_suite(command: Sequence[str], run: RunDirectory) -> int:
     environment = os.environ | {override_variable(name): _write_wrapper(run, name) for name in (ETCD, API_SERVER)}
     # Go's test cache misses the variables that TestMain reads, but it depends on GODEBUG, which may have unknown keys.
     environment["GODEBUG"] = f"{os.environ.get('GODEBUG', '')},pyetcdrun={run.path.name}".lstrip(",")
+    # The wrappers lengthen the start, and parallel packages already come close to envtest's limit of 20 seconds.
+    environment.setdefault("KUBEBUILDER_CONTROLPLANE_START_TIMEOUT", "60s")
     with stop_signals() as signals:
         try:
             # An outer make passes its job server as file descriptors.

@@ -11,6 +11,8 @@ NO_API_SERVER = (
     "The command started no API server through pyetcd. Check that it runs an envtest suite outside a container, and "
     "does not set TEST_ASSET_KUBE_APISERVER, APIServer.Path, DownloadBinaryAssets or UseExistingCluster."
 )
+LOG_ADVICE = "To see its log, set KUBEBUILDER_ATTACH_CONTROL_PLANE_OUTPUT=true."
+NOT_READY = f"The API server was stopped before it was ready. {LOG_ADVICE}"
 
 
 def summarize(settings: Settings, run: RunDirectory) -> tuple[list[str], list[str]]:
@@ -18,8 +20,8 @@ def summarize(settings: Settings, run: RunDirectory) -> tuple[list[str], list[st
     counts: dict[EntryKind, Counter[str]] = defaultdict(Counter)
     for kind, subject, count in run.entries():
         counts[kind][str(subject)] += count
-    if not (servers := counts["api_server"] - counts["failed_api_server"]):
-        return [], [*counts["note"], *counts["error"]] or [NO_API_SERVER]
+    if not (servers := counts["api_server"]):
+        return [], [*counts["note"], *counts["error"]] or [NOT_READY if counts["attempt"] else NO_API_SERVER]
     lines = [f"Ran {pluralize(servers.total(), 'API server')} ({', '.join(servers)})."]
     if not counts["store"]:
         lines.append("The suite chose its own etcd, so pyetcd was not the store.")

@@ -12,18 +12,21 @@ import sys
 import time
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack, closing
+from functools import partial
 from pathlib import Path
+from tempfile import mkdtemp
 
-from pyetcd.envtest.programs import API_SERVER, ETCD, find_program
+from pyetcd.envtest.programs import ETCD, find_program
+from pyetcd.envtest.readiness import when_ready
 from pyetcd.envtest.run_directory import RunDirectory, Settings
 from pyetcd.envtest.stop_signals import stop_signals
+from pyetcd.envtest.summary import LOG_ADVICE
 from pyetcd.errors import sentence
 from pyetcd.launch import watchdog
 from pyetcd.launch.python_subprocess import python_module
 from pyetcd.launch.temporary_process import inherited_environment, start_process
 
 POLL_SECONDS = 0.1
-LOG_ADVICE = "To see its log, set KUBEBUILDER_ATTACH_CONTROL_PLANE_OUTPUT=true."
 
 
 def main(path: str, name: str, parent: str, *flags: str) -> int:
@@ -38,7 +41,11 @@ def main(path: str, name: str, parent: str, *flags: str) -> int:
             run.record("process", process)
         with stop_signals() as signals, ExitStack() as stack:
             server = _start_server(run, settings, name, command, stack)
-            run.record("store" if name == ETCD else "api_server", command[0])
+            if name == ETCD:
+                run.record("store", command[0])
+            else:
+                run.record("attempt", command[0])
+                stack.enter_context(when_ready(command, partial(run.record, "api_server", command[0])))
             status = _wait(server, lambda: bool(signals) or os.getppid() != int(parent) or run.has_ended())
     except OSError as error:  # This is only a note, because envtest tries to start its servers several times.
         run.record("note", message := f"Cannot start {name}: {sentence(error)}")
@@ -46,8 +53,6 @@ def main(path: str, name: str, parent: str, *flags: str) -> int:
         return 1
     if status:
         run.record("note", f"{name} exited with status {status}. {LOG_ADVICE}")
-        if name == API_SERVER:
-            run.record("failed_api_server", command[0])
     return int(bool(status))
 
 
@@ -61,8 +66,7 @@ def _start_server(
     from pyetcd.envtest.api_server import APIServer
     from pyetcd.envtest.garbage_collector import GarbageCollector
 
-    package = os.path.relpath(os.getcwd(), settings.working_directory)
-    server = APIServer(command, run.create_server_directory(package), is_behind_proxy=has_faults)
+    server = APIServer(command, Path(mkdtemp(dir=run.path)), is_behind_proxy=has_faults)
     process = _start(server.command, stack)
     if has_faults:
         from pyetcd.envtest.proxy import running_proxy

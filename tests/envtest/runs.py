@@ -53,7 +53,7 @@ def suite(folder, *options):
             "--service-cluster-ip-range=10.0.0.0/24",
         ]
         for command in ([etcd, *store_flags], [api_server, *api_flags]):
-            servers.enter_context(subprocess.Popen(command))
+            servers.enter_context(subprocess.Popen(["sh", "-c", 'ulimit -Sn 256; exec "$@"', "sh", *command]))
         run = SimpleNamespace(user=lambda *identity: API(port, authority, *identity))
         run.api = run.user("admin", "system:masters")
         assert poll(run.api.is_ready, PATIENCE)

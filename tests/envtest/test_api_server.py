@@ -2,6 +2,7 @@
 
 import json
 import time
+from contextlib import ExitStack
 
 import pytest
 import yaml
@@ -28,8 +29,9 @@ def test_lag_delays_only_the_selected_resource_and_keeps_the_order(tmp_path):
                 assert run.api.status("POST", CONFIG_MAPS, owned(name)) == 201
             assert [json.loads(watch.readline())["object"]["metadata"]["name"] for _ in names] == names
             assert time.monotonic() - last_write > 0.9
-        with run.api.open("GET", "/api/v1/namespaces?watch=true") as watch:
-            assert b"ADDED" in watch.readline()
+        with ExitStack() as watches:
+            for _ in range(130):  # These need more files than the proxy's initial limit allows.
+                assert b"ADDED" in watches.enter_context(run.api.open("GET", "/api/v1/namespaces?watch=1")).readline()
     assert run.status == 0 and "Delayed 20 watch events by 1 s.\n  configmaps: 20\n" in run.summary
     assert run.summary.count("Warning") == 1 and "--only typo" in run.summary
 

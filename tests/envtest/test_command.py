@@ -1,13 +1,18 @@
 """The options, exit status and cleanup of ``pyetcd envtest``, with a script in place of the API server."""
 
 import os
+import shlex
 import signal
+import sys
 
 import pytest
 
 from pyetcd.cli.main import main
 from pyetcd.envtest.programs import find_program
 from pyetcd.launch import watchdog
+from pyetcd.launch.certificates import Authority
+from pyetcd.launch.ports import free_port
+from tests.envtest import healthy_server
 from tests.envtest.runs import PATIENCE, start
 
 SERVER = '"$TEST_ASSET_KUBE_APISERVER"'
@@ -18,6 +23,13 @@ def install(directory, script):
     (path := directory / "kube-apiserver").write_text(f"#!/bin/sh\n{script}\n")
     path.chmod(0o755)
     return str(path)
+
+
+def install_healthy(directory):
+    """Return the shell command that starts a server through the wrapper."""
+    command = sys.executable, healthy_server.__file__, *Authority(directory).server()
+    install(directory, f'exec {shlex.join(command)} "$@"')
+    return f"{SERVER} --secure-port={free_port()}"
 
 
 @pytest.fixture(autouse=True)
@@ -66,12 +78,21 @@ def test_api_server_that_fails_to_start_fails_a_suite_that_ignores_it(tmp_path, 
     assert "kube-apiserver exited with status 4" in capsys.readouterr().err
 
 
+def test_api_server_that_is_stopped_during_its_start_does_not_count(tmp_path, capsys):
+    install(tmp_path, "kill $PPID; exec /bin/sleep 1000")
+    assert main(["envtest", "--", "/bin/sh", "-c", f"{SERVER}; true"]) == 1
+    assert "stopped before it was ready" in capsys.readouterr().err
+
+
+def test_api_server_that_crashes_after_its_start_still_counts(tmp_path, capsys):
+    assert main(["envtest", "--", "/bin/sh", "-c", f"{install_healthy(tmp_path)} | (read id; kill -9 $id)"]) == 0
+    assert "Ran 1 API server" in (summary := capsys.readouterr().err) and "status -9" in summary
+
+
 @pytest.mark.parametrize(("ending", "status"), [("true", 0), ("exit 3", 3), ("kill -9 $$", 137)])
-def test_assets_of_a_makefile_get_unchanged_flags_and_the_status_is_the_commands(tmp_path, capfd, ending, status):
-    install(tmp_path / "own assets", 'echo "$@"')
-    script = f"KUBEBUILDER_ASSETS='own assets' {SERVER} --secure-port=1; {ending}"
-    assert main(["envtest", "--", "/bin/sh", "-c", script]) == status
-    assert capfd.readouterr().out == "--secure-port=1\n"
+def test_assets_of_a_makefile_are_used_and_the_status_is_the_commands(tmp_path, ending, status):
+    script = f"KUBEBUILDER_ASSETS='own assets' {install_healthy(tmp_path / 'own assets')} | (read id; kill $id)"
+    assert main(["envtest", "--", "/bin/sh", "-c", f"{script}; {ending}"]) == status
 
 
 def test_api_server_of_the_suite_takes_precedence_over_an_installed_one(tmp_path, monkeypatch):
@@ -86,8 +107,7 @@ def test_api_server_of_the_suite_takes_precedence_over_an_installed_one(tmp_path
 
 @pytest.mark.parametrize("ending", ["panic", "SIGINT", "SIGTERM", "SIGKILL"])
 def test_no_server_outlives_its_suite(tmp_path, ending):
-    install(tmp_path, "echo $$; exec /bin/sleep 1000")
-    with start("--", "/bin/sh", "-c", f"({SERVER} & read line); read line") as process:
+    with start("--", "/bin/sh", "-c", f"({install_healthy(tmp_path)} & read line); read line") as process:
         server = set(watchdog.running(int(process.stdout.readline())))
         if ending == "panic":  # The command continues, as it does with the next Go package.
             print(file=process.stdin, flush=True)

@@ -6,9 +6,9 @@ import pytest
 from twisted.internet.task import Clock
 from twisted.internet.testing import StringTransport
 
-from pyetcd.envtest.delay_line import MAX_BYTES, DelayLine
+from pyetcd.envtest.delay_line import MEMORY_BYTES, DelayLine
 from pyetcd.envtest.lost_responses import LostResponses
-from pyetcd.envtest.run_directory import RunDirectory
+from pyetcd.envtest.run_directory import RunDirectory, Settings
 from pyetcd.testing.kubernetes.proxy.connection import Response
 from tests.envtest.runs import owned
 
@@ -34,31 +34,35 @@ def test_delays_do_not_add_up_and_a_close_waits_for_the_last_byte(parts):
         clock.advance(1)
 
 
-@pytest.mark.parametrize("is_client_full", [False, True])
-def test_server_is_paused_until_both_the_line_and_the_client_have_room(parts, is_client_full):
+def test_burst_waits_outside_memory_and_only_a_full_client_pauses_the_server(parts):
     line, clock, client, server = parts
-    line.write(bytes(MAX_BYTES))
-    (line.pauseProducing if is_client_full else line.resumeProducing)()
-    assert server.producerState == "paused"
+    chunks = [bytes([number]) * (MEMORY_BYTES // 10) for number in range(100)]
+    for chunk in chunks:
+        line.write(chunk)
+    assert server.producerState == "producing" and line._later._writing.name is not None
+    line.pauseProducing()
+    line.loseConnection()
     clock.advance(2)
-    assert (server.producerState == "paused") is is_client_full
+    assert (server.producerState, client.value()) == ("paused", b"")
     line.resumeProducing()
-    assert server.producerState == "producing" and len(client.value()) == MAX_BYTES
+    assert client.disconnecting and client.value() == b"".join(chunks)
 
 
-def test_seed_repeats_the_losses_despite_other_names_and_resources(tmp_path):
+def test_seed_repeats_the_losses_despite_other_names_resources_and_failed_starts(tmp_path_factory):
     def statuses(seed, name, *others):
-        losses = LostResponses(0.2, seed, RunDirectory(tmp_path))
+        run = RunDirectory(tmp_path_factory.mktemp("run"))
+        for _ in range(1 + len(others)):
+            losses = LostResponses(Settings(lost_share=0.2, seed=seed), run)
         response = Response(201, [], json.dumps(owned(name)).encode())
         return [[losses.respond(each, response).status for each in (*others, "pods")].pop() for _ in range(500)]
 
-    assert (first := statuses("1", "a")) == statuses("1", "b", "services") != statuses("2", "a")
+    assert (first := statuses(1, "a")) == statuses(1, "b", "services") != statuses(2, "a")
     assert 70 < first.count(500) < 130
 
 
 def test_servers_get_the_same_names_in_any_order_of_packages(tmp_path_factory):
     def names(packages):
         run = RunDirectory(tmp_path_factory.mktemp("run"))
-        return {run.create_server_directory(each).name: each for each in packages}
+        return {run.claim_name(each): each for each in packages}
 
     assert names("aab") == names("baa") and len(names("aab")) == 3
