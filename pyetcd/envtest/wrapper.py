@@ -6,10 +6,10 @@ leaves its servers running after a panic, so the wrapper also stops when the tes
 
 from __future__ import annotations
 
+import math
 import os
 import subprocess
 import sys
-import time
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack, closing
 from functools import partial
@@ -23,10 +23,9 @@ from pyetcd.envtest.stop_signals import stop_signals
 from pyetcd.envtest.summary import LOG_ADVICE
 from pyetcd.errors import sentence
 from pyetcd.launch import watchdog
+from pyetcd.launch.polling import poll
 from pyetcd.launch.python_subprocess import python_module
 from pyetcd.launch.temporary_process import inherited_environment, start_process
-
-POLL_SECONDS = 0.1
 
 
 def main(path: str, name: str, parent: str, *flags: str) -> int:
@@ -87,8 +86,7 @@ def _start(command: Sequence[str], stack: ExitStack) -> subprocess.Popen[bytes]:
 
 def _wait(server: subprocess.Popen[bytes], should_stop: Callable[[], bool]) -> int:
     """Return the exit status if the server exits by itself, and otherwise 0."""
-    while server.poll() is None and not should_stop():
-        time.sleep(POLL_SECONDS)
+    poll(lambda: server.poll() is not None or should_stop(), math.inf)
     return 0 if should_stop() else server.returncode
 
 
