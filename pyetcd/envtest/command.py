@@ -14,7 +14,7 @@ from tempfile import TemporaryDirectory
 from pyetcd.command_line.option_types import Duration, Integer
 from pyetcd.command_line.parser import CommandParser
 from pyetcd.envtest.programs import API_SERVER, CONTROLLER_MANAGER, find_program, override_variable
-from pyetcd.envtest.run_directory import RunDirectory, Settings
+from pyetcd.envtest.run_directory import RunDirectory, RunSettings
 from pyetcd.envtest.suite import CannotStart, run_suite
 from pyetcd.envtest.summary import summarize
 from pyetcd.installation import require_rocksdb
@@ -52,9 +52,9 @@ def main(arguments: Sequence[str]) -> int:
     return status or int(bool(errors))
 
 
-def _settings(options: argparse.Namespace) -> Settings:
+def _settings(options: argparse.Namespace) -> RunSettings:
     manager = os.environ.get(override_variable(CONTROLLER_MANAGER), "")
-    return Settings(
+    return RunSettings(
         lag=options.lag or 0.0,
         resources=options.only or [],
         lost_share=options.lost_responses or 0.0,

@@ -11,7 +11,7 @@ from twisted.internet.defer import Deferred
 
 from pyetcd.envtest.api_server import APIServer
 from pyetcd.envtest.delay_line import DelayLine
-from pyetcd.envtest.run_directory import RunDirectory, Settings
+from pyetcd.envtest.run_directory import RunDirectory, RunSettings
 from pyetcd.testing.kubernetes.api_client import Resource
 from pyetcd.testing.kubernetes.exploration.watch_stream import WatchStream
 from pyetcd.testing.kubernetes.proxy.connection import Exchange
@@ -19,7 +19,7 @@ from pyetcd.testing.kubernetes.proxy.request import Headers, Request
 
 
 class Lag:
-    def __init__(self, server: APIServer, settings: Settings, run: RunDirectory, reactor: Any) -> None:
+    def __init__(self, server: APIServer, settings: RunSettings, run: RunDirectory, reactor: Any) -> None:
         self._server = server
         self._settings = settings
         self._run = run

@@ -12,7 +12,7 @@ from typing import Any
 from google.protobuf.empty_pb2 import Empty
 from google.protobuf.unknown_fields import UnknownFieldSet
 
-from pyetcd.envtest.run_directory import RunDirectory, Settings
+from pyetcd.envtest.run_directory import RunDirectory, RunSettings
 from pyetcd.pb.nesting_limit import submessages
 from pyetcd.testing.kubernetes.exploration.watch_stream import status_object
 from pyetcd.testing.kubernetes.proxy.connection import Exchange, Response
@@ -27,7 +27,7 @@ _FAILURE = Response(500, [(b"content-type", b"application/json")], json.dumps(_S
 class LostResponses:
     """Chooses by a creation's position among those of its resource, because names often differ between runs."""
 
-    def __init__(self, settings: Settings, run: RunDirectory) -> None:
+    def __init__(self, settings: RunSettings, run: RunDirectory) -> None:
         self._settings = settings
         self._run = run
         self._creations = Counter[str]()

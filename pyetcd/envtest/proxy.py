@@ -13,7 +13,7 @@ from pyetcd.envtest.api_server import APIServer
 from pyetcd.envtest.delay_line import DelayLine
 from pyetcd.envtest.lag import Lag
 from pyetcd.envtest.lost_responses import LostResponses
-from pyetcd.envtest.run_directory import RunDirectory, Settings
+from pyetcd.envtest.run_directory import RunDirectory, RunSettings
 from pyetcd.operations.logs.logger import Logger
 from pyetcd.server.process.os_setup import raise_file_limit
 from pyetcd.testing.background_loop import BackgroundLoop
@@ -59,7 +59,7 @@ class FaultProxy(TLSProxy):
 
 
 @contextmanager
-def running_proxy(server: APIServer, settings: Settings, run: RunDirectory) -> Iterator[None]:
+def running_proxy(server: APIServer, settings: RunSettings, run: RunDirectory) -> Iterator[None]:
     raise_file_limit(Logger())  # Each watch needs two sockets.
     with closing(BackgroundLoop("proxy")) as loop:
         lag = Lag(server, settings, run, loop.reactor) if settings.lag else None

@@ -14,7 +14,7 @@ EntryKind = Literal["process", "store", "attempt", "api_server", "matched", "del
 
 
 @dataclass(frozen=True)
-class Settings:
+class RunSettings:
     """``api_server`` is the user's own TEST_ASSET_KUBE_APISERVER. ``controller_manager`` is empty without ``--gc``."""
 
     lag: float = 0.0
@@ -34,11 +34,11 @@ class RunDirectory:
         self._settings = path / "settings.json"
         self._journal = path / "journal.jsonl"
 
-    def write_settings(self, settings: Settings) -> None:
+    def write_settings(self, settings: RunSettings) -> None:
         self._settings.write_text(json.dumps(asdict(settings)))
 
-    def read_settings(self) -> Settings:
-        return Settings(**json.loads(self._settings.read_text()))
+    def read_settings(self) -> RunSettings:
+        return RunSettings(**json.loads(self._settings.read_text()))
 
     def has_ended(self) -> bool:
         return not self._settings.exists()

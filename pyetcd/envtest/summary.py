@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 
 from pyetcd.command_line.plurals import pluralize
-from pyetcd.envtest.run_directory import EntryKind, RunDirectory, Settings
+from pyetcd.envtest.run_directory import EntryKind, RunDirectory, RunSettings
 
 NO_API_SERVER = (
     "The command started no API server through pyetcd. Check that it runs an envtest suite outside a container, and "
@@ -15,7 +15,7 @@ LOG_ADVICE = "To see its log, set KUBEBUILDER_ATTACH_CONTROL_PLANE_OUTPUT=true."
 NOT_READY = f"The API server was stopped before it was ready. {LOG_ADVICE}"
 
 
-def summarize(settings: Settings, run: RunDirectory) -> tuple[list[str], list[str]]:
+def summarize(settings: RunSettings, run: RunDirectory) -> tuple[list[str], list[str]]:
     """Return the lines of the summary, and the errors that fail the run."""
     counts: dict[EntryKind, Counter[str]] = defaultdict(Counter)
     for kind, subject, count in run.entries():

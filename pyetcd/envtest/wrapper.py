@@ -18,7 +18,7 @@ from tempfile import mkdtemp
 
 from pyetcd.envtest.programs import ETCD, find_program
 from pyetcd.envtest.readiness import when_ready
-from pyetcd.envtest.run_directory import RunDirectory, Settings
+from pyetcd.envtest.run_directory import RunDirectory, RunSettings
 from pyetcd.envtest.stop_signals import stop_signals
 from pyetcd.envtest.summary import LOG_ADVICE
 from pyetcd.errors import sentence
@@ -56,7 +56,7 @@ def main(path: str, name: str, parent: str, *flags: str) -> int:
 
 
 def _start_server(
-    run: RunDirectory, settings: Settings, name: str, command: Sequence[str], stack: ExitStack
+    run: RunDirectory, settings: RunSettings, name: str, command: Sequence[str], stack: ExitStack
 ) -> subprocess.Popen[bytes]:
     has_faults = bool(settings.lag or settings.lost_share)
     if name == ETCD or not (has_faults or settings.controller_manager):

@@ -8,7 +8,7 @@ from twisted.internet.testing import StringTransport
 
 from pyetcd.envtest.delay_line import MEMORY_BYTES, DelayLine
 from pyetcd.envtest.lost_responses import LostResponses
-from pyetcd.envtest.run_directory import RunDirectory, Settings
+from pyetcd.envtest.run_directory import RunDirectory, RunSettings
 from pyetcd.testing.kubernetes.proxy.connection import Response
 from tests.envtest.runs import owned
 
@@ -52,7 +52,7 @@ def test_seed_repeats_the_losses_despite_other_names_resources_and_failed_starts
     def statuses(seed, name, *others):
         run = RunDirectory(tmp_path_factory.mktemp("run"))
         for _ in range(1 + len(others)):
-            losses = LostResponses(Settings(lost_share=0.2, seed=seed), run)
+            losses = LostResponses(RunSettings(lost_share=0.2, seed=seed), run)
         response = Response(201, [], json.dumps(owned(name)).encode())
         return [[losses.respond(each, response).status for each in (*others, "pods")].pop() for _ in range(500)]
 

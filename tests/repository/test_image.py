@@ -190,6 +190,7 @@ def test_every_installed_subcommand_works_when_run_from_a_source_checkout(instal
     run("check", restored)
     run("compat", "list")
     assert "--kubernetes" in run("test-server", "--help")
+    assert "--lag" in run("envtest", "--help")
     assert "kube-apiserver" in run("tools", "install", "--help")
     run("conformance", "hunt", "--server", installed, "--only=none", "--seconds=1", "--load=never")
     assert "usage: pyetcd backup restore" in run("help", "backup", "restore")
