@@ -114,11 +114,14 @@ class Follower:
     # -- the Raft interface of the transport ------------------------------------------------------------------------
 
     def received(self, sender: int, data: bytes) -> None:
-        self._early.receive(data)
+        if self.patient and not self.last:
+            self._step(data)  # The leader is still probing the log, and sends no entries until a probe is rejected.
+        else:
+            self._early.receive(data)
 
     def _later(self, seconds: float, call: Callable[[], None]) -> None:
-        """Schedule a call. A ``patient`` follower that has accepted entries waits 60 s, to tolerate a busy machine."""
-        asyncio.get_running_loop().call_later(60 if self.patient and self.last else seconds, call)
+        """Schedule a call. A ``patient`` follower waits 60 s, to tolerate a busy machine."""
+        asyncio.get_running_loop().call_later(60 if self.patient else seconds, call)
 
     def _step(self, data: bytes) -> None:
         message = raft_pb2.Message.FromString(data)
