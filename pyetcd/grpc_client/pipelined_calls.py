@@ -20,7 +20,7 @@ from pyetcd.transport.http2 import frames
 
 from .batched_stream import CONNECT_SECONDS, WINDOW, request_fields
 from .endpoints import Endpoint
-from .response_parser import UNAVAILABLE, CallEnded, status_of
+from .response_parser import NO_STATUS, UNAVAILABLE, CallEnded, status_of
 from .sockets import open_socket
 
 MAX_CALLS = 1_000_000  # A connection has a limited number of stream IDs.
@@ -41,6 +41,7 @@ class PendingCall:
     def __init__(self, connection: PipelinedCalls, deadline: float) -> None:
         self.status: CallEnded | None = None
         self.body = b""
+        self.has_end_stream = False
         self.window_used = 0
         self.deadline = deadline
         self._connection = connection
@@ -212,6 +213,10 @@ class PipelinedCalls:
             code = frames.read_u32(payload, 0)[0]
             error = CallRefused if code == frames.ErrorCode.REFUSED_STREAM else CallEnded
             self._end(stream, error(UNAVAILABLE, f"the server reset the stream with HTTP/2 error {code}"))
+        if call is not None and call.status is None:
+            call.has_end_stream |= kind in (frames.DATA, frames.HEADERS) and bool(flags & frames.END_STREAM)
+            if call.has_end_stream and (kind == frames.DATA or flags & frames.END_HEADERS):
+                self._end(stream, CallEnded(UNAVAILABLE, NO_STATUS))
 
     def _handle_connection_frame(self, kind: int, flags: int, payload: bytes) -> None:
         if kind == frames.WINDOW_UPDATE:

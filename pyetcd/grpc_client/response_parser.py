@@ -36,6 +36,7 @@ from pyetcd.transport.http2.grpc_framing import GrpcStatusError, MessageReader
 STREAM = 1
 CODES = {code.value[0]: code for code in grpc.StatusCode}
 UNAVAILABLE = grpc.StatusCode.UNAVAILABLE
+NO_STATUS = "the server closed the stream without a gRPC status"
 
 
 class CallEnded(grpc.RpcError):  # type: ignore[misc]  # grpcio has no types
@@ -109,7 +110,7 @@ class ResponseParser:
             else:
                 self._handle_control_frame(kind, flags, frames[begin:end])
             if kind in (DATA, HEADERS) and flags & END_STREAM:
-                self._end("the server closed the stream without a gRPC status")
+                self._end(NO_STATUS)
             offset = end
         self._rest = frames[offset:]
         return consumed
@@ -130,7 +131,8 @@ class ResponseParser:
             self.replies += ping_frame(payload, ack=True)
         elif kind == RST_STREAM:
             self._end(f"the server reset the stream with HTTP/2 error {read_u32(payload, 0)[0]}")
-        elif kind == GOAWAY and read_u32(payload, 4)[0]:  # a GOAWAY without an error lets the RPC finish
+        elif kind == GOAWAY and (read_u32(payload, 4)[0] or read_u32(payload, 0)[0] < STREAM):
+            # A GOAWAY without an error lets the RPC finish, if the server has accepted it.
             self._end(f"the server is closing the connection: {payload[8:].decode('latin-1')}")
 
     def _handle_headers(self, flags: int, fragment: bytes) -> None:

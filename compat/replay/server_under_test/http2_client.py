@@ -24,6 +24,8 @@ WINDOW = 1 << 30
 READ_BYTES = 1 << 16
 SEND_SECONDS = 60.0
 MAX_CACHED_HEADERS = 256
+UNAVAILABLE_HTTP_STATUSES = (b"429", b"502", b"503", b"504")  # as in gRPC's mapping of HTTP statuses
+REFUSED = Status("Unavailable", "the server refused the stream")
 _PARSE_ERRORS = (frames.HTTP2ConnectionError, GrpcStatusError, HPACKError, ValueError, struct.error)
 
 
@@ -190,6 +192,10 @@ class Connection:
             status = self._decode_status(self._header_block)
             if self._header_flags & frames.END_STREAM:
                 self._end(number, status)
+            elif (
+                status is not None and status.code == "Unavailable" and number in self._calls
+            ):  # An error page follows.
+                self.reset(self._calls[number], status)
 
     def _decode_status(self, block: bytes) -> Status | None:
         if block in self._statuses:
@@ -198,6 +204,8 @@ class Connection:
         fields = dict(self._decoder.decode(block, raw=True))
         code = fields.get(b"grpc-status")
         status = None if code is None else status_of(int(code), unquote(fields.get(b"grpc-message", b"")))
+        if status is None and (http_status := fields.get(b":status", b"")) in UNAVAILABLE_HTTP_STATUSES:
+            status = Status("Unavailable", f"the server responded with HTTP status {http_status.decode()}")
         if table == self._decoder.header_table.dynamic_entries and len(self._statuses) < MAX_CACHED_HEADERS:
             self._statuses[block] = status
         else:
@@ -215,9 +223,11 @@ class Connection:
             self._settings.update(frames.SETTING.iter_unpack(payload))
             self._output += frames.SETTINGS_ACK
         elif kind == frames.RST_STREAM:
-            self._end(number, None)
+            self._end(number, REFUSED if int.from_bytes(payload) == frames.ErrorCode.REFUSED_STREAM else None)
         elif kind == frames.GOAWAY:
             self._is_going_away = True
+            for refused in [each for each in self._calls if each > int.from_bytes(payload[:4])]:
+                self._end(refused, REFUSED)
 
 
 @lru_cache(MAX_CACHED_HEADERS)
