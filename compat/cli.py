@@ -79,6 +79,7 @@ def build_parser() -> CommandParser:
     add("--ours", metavar="COMMAND", help="Command that starts the server under test (default: the installed pyetcd).")
     add("--json", metavar="FILE", help="Write the results to FILE as JSON. Use - for standard output.")
     add("--html", metavar="FILE", help="Write a self-contained HTML report to FILE.")
+    add("--require-all", action="store_true", help="Exit with status 2 if a selected client or feature did not run.")
     listing = parser.add_command(
         "list",
         "Libraries: list them and the features tested with each",
@@ -145,7 +146,7 @@ def _run(arguments: argparse.Namespace) -> int:
         if path:
             _write(path, write(report))
     show(report, console)
-    return report.exit_code()
+    return report.exit_code(require_all=arguments.require_all)
 
 
 def _list(arguments: argparse.Namespace) -> int:

@@ -14,7 +14,8 @@ from pathlib import Path
 from pyetcd.launch.split_command_line import split_command
 
 from ..client_config import DirectoryClient
-from ..result_types import Row, Verdict
+from ..report.totals import exit_status
+from ..result_types import Row
 from ..runner import Commands, run_client
 from ..server_launcher import read_version
 from . import build, report
@@ -40,7 +41,7 @@ def main() -> int:
     print(text)
     if args.report:
         args.report.write_text(text)
-    return _exit_code(rows)
+    return exit_status(rows, require_all=args.require_all)
 
 
 def _absolute(command: str) -> str:
@@ -61,6 +62,7 @@ def _parse_args() -> argparse.Namespace:
         help="Run only this group of tests: 'script' is the scenario on one etcd member, 'members' is the scenario on "
         "three members, and 'storage' is the Kubernetes storage tests. May be repeated.",
     )
+    parser.add_argument("--require-all", action="store_true", help="Exit with status 2 if any test did not run.")
     parser.add_argument("--report", type=Path, help="Also write the Markdown report to this file.")
     parser.add_argument(
         "--results",
@@ -84,13 +86,6 @@ def _merge_saved_results(results: Path | None, rows: list[Row]) -> list[Row]:
     together = sorted([*rows, *kept], key=lambda row: row.client)
     results.write_text(json.dumps([asdict(row) for row in together], indent=1))
     return together
-
-
-def _exit_code(rows: list[Row]) -> int:
-    verdicts = {cell.verdict for row in rows for cell in row.cells}
-    if Verdict.DIFFERENT in verdicts:
-        return 1
-    return 0 if Verdict.SAME in verdicts else 2
 
 
 if __name__ == "__main__":

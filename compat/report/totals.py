@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import dataclass
 
 from ..result_types import Cell, Row, Verdict
@@ -37,8 +38,14 @@ class Report:
         ran = sum(row.ran for row in self.rows)
         return f"{ran} of {len(self.rows)} clients ran: {same} features match, {different} differ, {not_run} not run"
 
-    def exit_code(self) -> int:
+    def exit_code(self, *, require_all: bool = False) -> int:
         """Return 0 if there are no differences, 1 if there are differences, and 2 if nothing was compared."""
-        if self.count(Verdict.DIFFERENT):
-            return 1
-        return 0 if self.count(Verdict.SAME) else 2
+        return exit_status(self.rows, require_all=require_all)
+
+
+def exit_status(rows: Iterable[Row], *, require_all: bool) -> int:
+    """Return the exit status of a comparison. With ``require_all``, a feature that did not run gives status 2."""
+    verdicts = {cell.verdict for row in rows for cell in row.cells}
+    if Verdict.DIFFERENT in verdicts:
+        return 1
+    return 2 if Verdict.SAME not in verdicts or (require_all and Verdict.NOT_RUN in verdicts) else 0

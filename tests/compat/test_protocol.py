@@ -11,7 +11,7 @@ import pytest
 from pyetcd.compat.client_config import DirectoryClient
 from pyetcd.compat.client_process import run_program
 from pyetcd.compat.report import Report, write_html, write_json
-from pyetcd.compat.result_types import NotRun, Row, Target, Transcript, Verdict, compare_transcripts
+from pyetcd.compat.result_types import Cell, NotRun, Row, Target, Transcript, Verdict, compare_transcripts
 from pyetcd.compat.runner import Commands, run_client
 from pyetcd.compat.server_launcher import read_version
 
@@ -137,3 +137,9 @@ def test_unknown_key_in_client_toml_is_rejected(tmp_path: Path) -> None:
 def test_reading_the_server_version_fails_if_the_server_command_has_an_unclosed_quote():
     with pytest.raises(NotRun, match="No closing quotation"):
         read_version('etcd --name "a')
+
+
+@pytest.mark.parametrize(("other", "statuses"), [({}, (0, 0)), ({"ran": False}, (0, 2)), ({"ours": ("x",)}, (1, 1))])
+def test_feature_that_did_not_run_fails_the_run_only_with_require_all(other, statuses):
+    report = Report("3.7.1", "3.7.1", (Row("a", "A", (Cell("a", "kv"), Cell("a", "watch", **other))),))
+    assert (report.exit_code(), report.exit_code(require_all=True)) == statuses
