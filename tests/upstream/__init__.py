@@ -5,15 +5,18 @@ and use it through etcdctl, etcdutl and curl. This package puts a launcher for t
 All other binaries come from upstream etcd, including ``gateway`` and ``grpc-proxy``. etcd 3.6 serves as the previous
 version, so some clusters are mixed.
 
-The suites have tight time limits, so a failed case runs a second time. The logs of failed cases are saved in
-build/upstream/.
+A run passes if exactly the cases of reasons.txt fail. A case that selected.txt lists as failing on etcd may also fail,
+but only if etcd fails it again in the same run.
+
+The suites have tight time limits, so a case that fails unexpectedly runs a second time. The report names the cases that
+needed the second attempt. The logs of failed attempts are saved in build/upstream/.
 
 The suites come from the Go module go.etcd.io/etcd/tests/v3, and are cached outside the repository. This directory has
 three lists:
 
     selected.txt   The cases to run, each with its result on upstream etcd, or "unasked" if it was not run there.
     left_out.txt   The cases that the upstream suites skip.
-    reasons.txt    The reasons why cases fail on pyetcd.
+    reasons.txt    The cases that fail on pyetcd, each with the reason.
 
 Usage:
 

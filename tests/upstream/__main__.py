@@ -9,6 +9,7 @@ import time
 from collections import ChainMap
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
+from pathlib import Path
 
 from pyetcd.cli.build_info import find_commit
 from tests.doc_pages import rewrite
@@ -38,21 +39,45 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--limit", type=float, help="Time limit for each top-level test, in seconds.", default=300.0)
     parser.add_argument("--tries", type=int, help="Number of attempts before a case counts as failed.", default=2)
     parser.add_argument("--jobs", type=int, help="Number of concurrent tests. Requires network namespaces.", default=1)
+    parser.add_argument("--output", type=Path, help="Write the tables to this file instead of the docs.")
     return parser.parse_args()
 
 
 def run_selected(options: argparse.Namespace) -> int:
-    """Run the selected cases. Return 0 if every case passes or has a reason in reasons.txt."""
+    """Run the selected cases. Return 0 if every case has its expected result."""
     selected = [line for line in lists.read(lists.SELECTED) if options.only in line.test]
-    reasons = lists.read(lists.REASONS)
+    if not selected:
+        sys.exit(f"no test name contains {options.only!r}. See tests/upstream/selected.txt")
     commit = find_commit()
     verdicts = all_verdicts(selected, options)
+    reasons = expected_failures(options) + failures_shared_with_etcd(selected, verdicts, options)
     text = report.table(selected, lists.read(lists.LEFT_OUT), reasons, verdicts, commit[:8] + commit[40:])
-    print(text)
-    print(report.summary(verdicts))
-    if not options.only and tuple(shlex.split(options.server)) == command_under_test():
+    problems = report.unexpected(reasons, verdicts)
+    print(text, report.summary(verdicts), *problems, sep="\n")
+    if options.output:
+        options.output.parent.mkdir(parents=True, exist_ok=True)
+        options.output.write_text(f"{text}\n")
+    elif not options.only and tuple(shlex.split(options.server)) == command_under_test():
         rewrite(report.PAGE, "make upstream", text)
-    return int(report.UNEXPLAINED in text)
+    return int(bool(problems))
+
+
+def is_etcd(server: list[str]) -> bool:
+    return Path(server[0]).resolve() == Path(UPSTREAM_ETCD[0]).resolve()
+
+
+def expected_failures(options: argparse.Namespace) -> list[Line]:
+    return [] if is_etcd(shlex.split(options.server)) else lists.read(lists.REASONS)
+
+
+def failures_shared_with_etcd(selected: list[Line], ours: report.Verdicts, options: argparse.Namespace) -> list[Line]:
+    """Run etcd on the failed cases that it is known to fail, and return those that it fails now.
+
+    Other cases are not tried, because a broken setup would fail them all on both servers.
+    """
+    failed = [line for line in selected if line.says == ours[line.suite, line.case] == "fail"]
+    theirs = all_verdicts(failed, argparse.Namespace(**vars(options) | {"server": shlex.join(UPSTREAM_ETCD)}))
+    return [replace(line, says=report.FAILS_ON_ETCD) for line in failed if theirs[line.suite, line.case] == "fail"]
 
 
 def all_verdicts(selected: list[Line], options: argparse.Namespace) -> dict[tuple[str, str], str]:
@@ -70,14 +95,15 @@ def all_verdicts(selected: list[Line], options: argparse.Namespace) -> dict[tupl
 def run_with_retries(suite: Suite, test: str, wanted: list[str], options: argparse.Namespace) -> dict[str, str]:
     """Return the results of the ``wanted`` cases.
 
-    Failed cases are retried, because the suites assume an idle machine.
+    Unexpected failures are retried, because the suites assume an idle machine.
     """
-    found: dict[str, str] = {}
-    server = shlex.split(options.server)
-    for _ in range(options.tries):
-        missing = [case for case in wanted if found.get(case) != "pass"]
-        if missing:
-            found |= run_test(suite, test, server, missing, limit=options.limit).verdicts
+    server, reasons = shlex.split(options.server), expected_failures(options)
+    found = dict(run_test(suite, test, server, wanted, limit=options.limit).verdicts)
+    should_pass = [case for case in wanted if not lists.reason(reasons, suite.name, case)]
+    for _ in range(options.tries - 1):
+        if missing := [case for case in should_pass if found.get(case) not in report.PASSES]:
+            again = run_test(suite, test, server, missing, limit=options.limit).verdicts
+            found |= {case: report.RETRIED for case in missing if again.get(case) == "pass"}
     return found
 
 
@@ -85,15 +111,15 @@ def run_test(suite: Suite, test: str, server: list[str], cases: list[str], *, li
     """Run one top-level test and print a summary line. The log of a failed test is saved in build/upstream."""
     started_at = time.monotonic()
     outcome = run(suite, test, server, cases=cases, limit=limit)
-    keep_log(outcome, f"{suite.name}.{test}")
+    keep_log(outcome, f"{suite.name}.{test}" + (".etcd" if is_etcd(server) else ""))
     found = report.summary({(suite.name, case): verdict for case, verdict in outcome.verdicts.items()})
     print(f"{suite.name} {test}: {found}, {time.monotonic() - started_at:.0f} s", flush=True)
     return outcome
 
 
 def keep_log(outcome: Outcome, name: str) -> None:
-    """Save the log of a test if any of its cases failed."""
-    if "fail" in outcome.verdicts.values():
+    """Save the log of a test if any of its cases failed, or if none started."""
+    if not outcome.verdicts or "fail" in outcome.verdicts.values():
         LOGS.mkdir(parents=True, exist_ok=True)
         (LOGS / f"{name}.log").write_text(outcome.log)
 
@@ -104,9 +130,11 @@ def run_robustness(options: argparse.Namespace) -> int:
     for scenario in (scenario for scenario in robustness.SCENARIOS if options.only in scenario):
         outcome = robustness.play(scenario, shlex.split(options.server), options.limit)
         keep_log(outcome, scenario.replace("/", "."))
-        for case, verdict in outcome.verdicts.items():
+        # Go reports a pass for the parent test if no subtest matches.
+        found = {case: verdict for case, verdict in outcome.verdicts.items() if case.startswith(scenario)}
+        for case, verdict in (found or {scenario: "not run"}).items():
             print(f"{case}: {verdict}", flush=True)
-        verdicts |= outcome.verdicts
+            verdicts[case] = verdict
     return int({*verdicts.values()} != {"pass"})
 
 

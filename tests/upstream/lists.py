@@ -1,14 +1,12 @@
 """Read and write the lists of selected cases, skipped cases and reasons for failures.
 
-Each line has a suite, a case and a free-form text, separated by spaces. A line that starts with ``#`` is a comment. In
-reasons.txt, the case may be a glob, and the first matching line is used.
+Each line has a suite, a case and a free-form text, separated by spaces. A line that starts with ``#`` is a comment.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import dataclass
-from fnmatch import fnmatchcase
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
@@ -48,7 +46,7 @@ def write(path: Path, title: str, lines: Iterable[Line]) -> None:
 
 def reason(reasons: Iterable[Line], suite: str, case: str) -> str:
     """Return the reason why a case fails, or an empty string if reasons.txt has no matching line."""
-    fitting = (line.says for line in reasons if line.suite == suite and fnmatchcase(case, line.case))
+    fitting = (line.says for line in reasons if line.suite == suite and line.case == case)
     return next(fitting, "")
 
 

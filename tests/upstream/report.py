@@ -13,13 +13,31 @@ PAGE = ROOT / "docs" / "concepts/verification.md"
 UNASKED = "unasked"
 """The result in selected.txt for a case that was not run on upstream etcd."""
 UNEXPLAINED = "**Not yet investigated**"
+FAILS_ON_ETCD = "The test limits latency under load, and etcd also failed it in this run."
+RETRIED = "pass after a failure"
+PASSES = ("pass", RETRIED)
 Verdicts = Mapping[tuple[str, str], str]
-"""The result of each case on pyetcd, by (suite, case). A result is "pass", "fail" or "skip"."""
+"""The result of each case on pyetcd, by (suite, case). A result is "pass", "fail", "skip" or RETRIED."""
 
 
 def table(selected: list[Line], left_out: list[Line], reasons: list[Line], ours: Verdicts, commit: str) -> str:
     """Return the entire generated section."""
-    return f"{counts(selected, left_out, ours, commit)}\n\n{failing(selected, reasons, ours)}"
+    parts = [counts(selected, left_out, ours, commit), failing(selected, reasons, ours)]
+    if retried := [line for line in selected if ours.get((line.suite, line.case)) == RETRIED]:
+        parts.append(f"These tests passed only after a failed attempt: {', '.join(_names(retried))}.")
+    return "\n\n".join(parts)
+
+
+def unexpected(reasons: list[Line], ours: Verdicts) -> list[str]:
+    """Return a message for each case whose result contradicts ``reasons``."""
+    messages = []
+    for (suite, case), verdict in sorted(ours.items()):
+        if reason(reasons, suite, case):
+            if verdict != "fail":
+                messages.append(f"{suite} {case}: expected fail, got {verdict}. Update tests/upstream/reasons.txt.")
+        elif verdict not in PASSES:
+            messages.append(f"{suite} {case}: expected pass, got {verdict}. See the logs in build/upstream.")
+    return messages
 
 
 def counts(selected: list[Line], left_out: list[Line], ours: Verdicts, commit: str) -> str:
@@ -33,7 +51,7 @@ def counts(selected: list[Line], left_out: list[Line], ours: Verdicts, commit: s
         mine = [line for line in selected if line.suite == suite]
         asked = [line for line in mine if line.says != UNASKED]
         official = f"{sum(line.says == 'pass' for line in asked)} of {len(asked)}"
-        passed = sum(ours.get((suite, line.case)) == "pass" for line in mine)
+        passed = sum(ours.get((suite, line.case)) in PASSES for line in mine)
         absent_here = sum(line.suite == suite for line in left_out)
         rows.append(f"| `tests/{suite}` | {len(mine)} | {official} | {passed} | {absent_here or ''} |")
     return "\n".join(rows)
@@ -41,7 +59,7 @@ def counts(selected: list[Line], left_out: list[Line], ours: Verdicts, commit: s
 
 def failing(selected: list[Line], reasons: list[Line], ours: Verdicts) -> str:
     """Return a table with one row per reason, which lists the tests that fail for that reason."""
-    failed = [line for line in selected if ours.get((line.suite, line.case)) != "pass"]
+    failed = [line for line in selected if ours.get((line.suite, line.case)) not in PASSES]
     if not failed:
         return "No case fails on pyetcd."
     by_reason: dict[str, list[Line]] = {}
