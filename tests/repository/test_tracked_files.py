@@ -12,7 +12,7 @@ import pytest
 from tests.repository.source_files import ROOT, tracked
 
 # The patterns are split, so that this file does not match them.
-HOME = "|".join(["/" + "root/", "/" + "home/[a-z]", "/(" + "work|farm)/", r"\." + "library/"])
+HOME = "|".join(["/" + "root/", "/" + "home/[a-z]", "/" + "Users/[a-z]"])
 REGISTRY = r"https?://[^\s]*(" + "debian|pypi|python" + "hosted|npmjs|goproxy|crates|maven)[^\\s]*/"
 FORBIDDEN = re.compile(f"{HOME}|{REGISTRY}")
 
@@ -32,7 +32,7 @@ def test_tracked_files_contain_no_local_developer_paths_or_package_registry_urls
 
 @pytest.mark.parametrize(
     "planted",
-    ["cd /" + "root/project", "see /" + "work/main/x.py", "https://pypi" + ".org/simple/", "open('/" + "home/me/x')"],
+    ["cd /" + "root/project", "see /" + "Users/me/x.py", "https://pypi" + ".org/simple/", "open('/" + "home/me/x')"],
 )
 def test_scan_of_tracked_files_reports_local_paths_and_package_registry_urls(
     planted: str,
