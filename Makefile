@@ -17,6 +17,7 @@
 #+  make release-check       Run the checks that CI leaves out, and print a table of the results (several hours).
 #+                             Example: STAGES="duel upstream" SEED=7
 #+  make test-release        Run the tests with the seeds and version combinations that CI leaves out.
+#+  make test-compiled       Run the tests of `make test` with the mypyc build as the server.
 #+  Building:
 #+  make peers               Build etcd, etcdctl and other reference binaries into .peers/bin. Requires Go.
 #+  make engine              Rebuild the Raft extension. Requires Rust.
@@ -37,7 +38,8 @@
 #+                             Example: RECORD="--only latency"
 #+  Compatibility tests:
 #+  make upstream            Run etcd's own test suites against pyetcd.
-#+                             Example: UPSTREAM="--only Auth --jobs 4", or UPSTREAM=robustness
+#+                             Example: UPSTREAM="--only Auth --jobs 4"
+#+  make robustness          Run etcd's robustness tests against pyetcd.
 #+  make compat              Run third-party clients against etcd and pyetcd.
 #+                             Example: COMPAT="--only 'go*'"
 #+  make replays             Record Kubernetes, Vault, Patroni and racing clients, and count false differences in replays.
@@ -128,7 +130,7 @@ compiled: $(VENV)/.installed $(ENGINE)
 RUN_TESTS := PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest
 
 TEST := $(RUN_TESTS) -n auto --dist loadfile --no-loadscope-reorder $(CACHE) --benchmark-disable
-BRIEF := -m "not all" --hypothesis-profile=brief
+BRIEF := -m "not all or named" --hypothesis-profile=brief
 
 test: test-tools
 	$(TEST) $(BRIEF) $(PYTEST)
@@ -136,8 +138,11 @@ test: test-tools
 test-all: test-tools releases-if-go
 	$(TEST) $(PYTEST)
 
-.PHONY: test-release release-check
-test-release: test-tools releases kine-binary backup-peers
+.PHONY: test-compiled test-release release-check
+test-compiled: backup-peers test-tools releases kine-binary compiled
+	PYETCD_UNDER_TEST="'$(CURDIR)/build/compiled/bin/pyetcd'" $(TEST) $(BRIEF) $(PYTEST)
+
+test-release: backup-peers test-tools releases kine-binary
 	$(TEST) --release -m release $(PYTEST)
 
 release-check: $(VENV)/pyvenv.cfg
@@ -146,8 +151,14 @@ release-check: $(VENV)/pyvenv.cfg
 # The Python, Rust and Go builds are independent, so they run in parallel.
 .PHONY: test-tools
 test-tools:
-	@$(MAKE) --no-print-directory --silent --jobs 3 $(VENV)/.collected $(VENV)/.installed-test peers-if-go
+	@$(MAKE) --no-print-directory --silent --jobs 3 $(VENV)/.collected $(VENV)/.installed-test peers-if-go .peers/.downloaded
 	@$(if $(RUST),true,echo "Without Rust 1.85 or newer, the tests of multi-node clusters are skipped.")
+
+# The separate cache leaves the user's own programs at their versions. `make backup-peers` installs the same programs.
+.peers/.downloaded: backup/backup.mk | $(VENV)/.test-packages
+	@test -e $(CONDA_PEERS)/.installed || { XDG_CACHE_HOME="$(CURDIR)/.peers" \
+	  $(BIN)/pyetcd tools install --kubernetes-version $(KUBERNETES_VERSION) >/dev/null && touch $@; } || \
+	  echo "The tests that need the missing programs are skipped."
 
 # Compiles the bytecode of everything that the tests import. Otherwise all workers would do that at the same time.
 $(VENV)/.collected: $(VENV)/.test-packages
@@ -229,8 +240,12 @@ simulate-compiled: $(VENV)/.installed-test compiled
 check-compiled: simulate-compiled
 	build/compiled/bin/python -P tools/smoke_test.py
 
-upstream: $(VENV)/.installed-test $(PEERS)/.built releases
+upstream: $(VENV)/.installed-test bytecode $(PEERS)/.built releases
 	$(BIN)/python -m tests.upstream $(UPSTREAM)
+
+.PHONY: robustness
+robustness: $(VENV)/.installed-test bytecode $(PEERS)/.built
+	$(BIN)/python -m tests.upstream robustness $(UPSTREAM)
 
 soak: $(VENV)/.installed-test $(PEERS)/.built bench-tools
 	$(BIN)/python -m tests.bench.soak $(SOAK)
@@ -364,7 +379,7 @@ releases-if-go: releases
 else
 releases-if-go:
 peers-if-go:
-	@echo "Without Go 1.21 or newer, the tests that use upstream etcd are skipped."
+	@echo "Without Go 1.21 or newer, the tests that need etcd 3.5 to 3.7 are skipped."
 endif
 
 # Go builds at a low priority, because pip has the longest sequence of steps that cannot run in parallel.

@@ -9,7 +9,8 @@
 BACKUP ?=
 
 CONDA_PEERS := .peers/conda
-CONDA_PACKAGES := seaweedfs=4.18 kubernetes-server=1.34.3 kubernetes-client=1.34.3 etcd=3.4.16
+KUBERNETES_VERSION := 1.34.3
+CONDA_PACKAGES := seaweedfs=4.18 kubernetes-server=$(KUBERNETES_VERSION) kubernetes-client=$(KUBERNETES_VERSION) etcd=3.4.16
 
 .PHONY: backup-peers backup-faults backup-bench
 backup-peers: $(CONDA_PEERS)/.installed

@@ -52,7 +52,7 @@ def pytest_xdist_auto_num_workers(config: pytest.Config) -> Generator[None, int,
     processors = yield
     if config.getoption("--offline"):
         return processors
-    return processors * (3 if config.getoption("markexpr") == "not all" else 4)
+    return processors * (3 if config.getoption("markexpr").startswith("not all") else 4)
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:

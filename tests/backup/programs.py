@@ -5,15 +5,26 @@ from __future__ import annotations
 import subprocess
 from pathlib import Path
 
+from pyetcd.launch.tools import PACKAGES, tools_directory
 from tests.servers import command_under_test
 from tests.upstream_tools import TOOLS_DIRECTORY, require_tool, skip_or_fail
 
+DOWNLOADS = (TOOLS_DIRECTORY.with_name("pyetcd") / "tools" / "bin", tools_directory())
+"""The directories of `pyetcd tools install` when `make test` runs it, and when the user does."""
+
+
+def find_conda_program(name: str) -> Path | None:
+    paths = [TOOLS_DIRECTORY.with_name("conda") / "bin" / name]
+    for links in DOWNLOADS:
+        # The etcd server has no link, but is in the same package as etcdctl.
+        paths.append((links / "etcdctl").resolve().with_name(name) if name == "etcd" else links / name)
+    return next((path for path in paths if path.exists()), None)
+
 
 def from_conda(name: str) -> Path:
-    path = TOOLS_DIRECTORY.with_name("conda") / "bin" / name
-    if not path.exists():
-        skip_or_fail(f"{name} is not installed: run `make backup-peers` (needs micromamba)")
-    return path
+    is_downloadable = name in (*PACKAGES, "etcd")
+    command = "`.venv/bin/pyetcd tools install`" if is_downloadable else "`make backup-peers` (needs micromamba)"
+    return find_conda_program(name) or skip_or_fail(f"{name} is not installed: run {command}")
 
 
 def source_program(name: str) -> Path:

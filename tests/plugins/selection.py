@@ -20,9 +20,24 @@ def pytest_itemcollected(item):
         item.add_marker(pytest.mark.all)
     if item.nodeid.startswith(REPEATED_ON_WHEEL):
         item.add_marker(pytest.mark.wheel)
+    if item.session.isinitpath(item.path):
+        item.add_marker(pytest.mark.named)
+    if mark := item.get_closest_marker("main_use"):
+        item.user_properties.append(("main_use", mark.args[0]))  # xdist sends properties, but no arguments of marks.
 
 
 def pytest_collection_modifyitems(config, items):
     if not config.getoption("--release"):
         config.hook.pytest_deselected(items=[item for item in items if item.get_closest_marker("release")])
         items[:] = [item for item in items if not item.get_closest_marker("release")]
+
+
+@pytest.hookimpl(wrapper=True, tryfirst=True)
+def pytest_terminal_summary(terminalreporter, exitstatus, config):
+    yield
+    if exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED and config.getoption("markexpr").startswith("not all"):
+        terminalreporter.line("No short test matches. To run long tests, name their file or use `make test-all`.")
+    for report in terminalreporter.stats.get("skipped", ()):
+        if use := dict(getattr(report, "user_properties", ())).get("main_use"):
+            reason = report.longrepr[2].removeprefix("Skipped: ")
+            terminalreporter.line(f"The main use '{use}' was not tested, because {reason}.", yellow=True)

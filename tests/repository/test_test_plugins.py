@@ -86,3 +86,31 @@ def test_leak_check_ignores_open_files_of_a_test_that_was_skipped_partway_throug
     (tmp_path / "test_interrupted.py").write_text(f"{PREAMBLE}\n{code}\n")
     done = run_pytest(tmp_path, "-p", "tests.plugins.offline", "--offline")
     assert done.returncode == pytest.ExitCode.OK and b"1 skipped" in done.stdout, done.stdout + done.stderr
+
+
+SELECTION = """
+import pytest
+
+@pytest.mark.all
+def test_long():
+    pass
+
+@pytest.mark.main_use("etcdctl")
+def test_scenario():
+    pytest.skip("it is missing")
+"""
+
+
+@pytest.mark.parametrize(
+    ("arguments", "expected"),
+    [
+        (["."], "The main use 'etcdctl' was not tested, because it is missing.\n1 skipped"),
+        (["test_file.py"], "\n1 passed, 1 skipped"),
+        (["test_file.py::test_long"], "\n1 passed"),
+        (["-k", "long"], "use `make test-all`"),
+    ],
+)
+def test_short_run_includes_named_files_and_says_what_it_left_out(tmp_path, arguments, expected):
+    (tmp_path / "test_file.py").write_text(SELECTION)
+    plugins = ["-p", "tests.plugins.selection", "-p", "xdist", "-n1"]
+    assert expected in run_pytest(tmp_path, *plugins, "-q", "-m", "not all or named", *arguments).stdout.decode()
