@@ -1,7 +1,8 @@
 """Run the checks that CI leaves out, and print which stages passed, failed and were not run.
 
 The logs and results are saved in build/release-check. If the working tree is clean, the table includes earlier results
-for the same commit, so the stages can run at different times. The exit status is 0 if all selected stages passed.
+for the same commit, so the stages can run at different times. A failed run stays in the table. The exit status is 0 if
+all selected stages passed this time.
 """
 
 from __future__ import annotations
@@ -20,6 +21,11 @@ from pathlib import Path
 RESULTS = Path("build/release-check")
 PASSED, FAILED, NOT_RUN = "passed", "failed", "not run"
 COMPILERS = ("go", "cargo")
+SELECTING_VARIABLES = {
+    "FUZZ", "HISTORIES", "HUNT", "MAKEFLAGS", "MIGRATE", "MIXED", "PLANTED", "PYETCD_UNDER_TEST", "PYTEST",
+    "PYTEST_ADDOPTS", "REPLAYS", "SIMULATE", "SOAK", "UPGRADE", "UPSTREAM",
+}  # fmt: skip
+"""Environment variables that would make a stage run fewer tests, or test another server."""
 
 
 @dataclass(frozen=True)
@@ -32,6 +38,10 @@ class Stage:
 
 # The zeros give each value of --seed its own range of seeds.
 STAGES = {
+    # Many of these tests allow only ten seconds to start a cluster.
+    "upstream": Stage("UPSTREAM=--jobs 2 --output build/upstream/results.md"),
+    "robustness": Stage(),
+    "test-compiled": Stage(programs=("micromamba",)),
     "test-release": Stage(programs=("micromamba",)),
     "newest": Stage("NEWEST_TESTS=", ("micromamba",)),
     "histories": Stage(),
@@ -44,7 +54,6 @@ STAGES = {
     "duel": Stage("DUEL_SEED={seed}00"),
     "exploration": Stage(programs=("micromamba",)),
     "envtest": Stage(programs=("micromamba",)),
-    "upstream": Stage("UPSTREAM=--jobs 2"),  # Many of these tests allow only ten seconds to start a cluster.
     "mixed": Stage(),
     "upgrade": Stage(),
     "round-trip": Stage(),
@@ -53,8 +62,8 @@ STAGES = {
     "replays": Stage(programs=("micromamba",)),
     "planted-bugs": Stage(programs=("micromamba",)),
     "hunt": Stage(programs=("strace",)),
-    "compat": Stage(programs=("npm", "mvn")),
-    "kubernetes": Stage(),
+    "compat": Stage("COMPAT=--require-all --skip 'kubernetes*'", ("npm", "mvn")),
+    "kubernetes": Stage("KUBERNETES=--require-all"),
     "operators": Stage(),
     "migrate-mutations": Stage(),
     "migrate-kubernetes": Stage(),
@@ -68,23 +77,32 @@ class Result:
     details: str = ""
 
 
+def git(*arguments: str) -> bytes:
+    """Return the output of a Git command, which is empty outside a clone."""
+    return subprocess.run(["git", *arguments], capture_output=True).stdout if shutil.which("git") else b""
+
+
 def clean_commit() -> str:
     """Return the current commit, or "" if the working tree has changes or is not a Git clone."""
-    if not shutil.which("git"):
-        return ""
-    status = subprocess.run(["git", "status", "--porcelain"], capture_output=True)
-    return "" if status.returncode or status.stdout else subprocess.getoutput("git rev-parse HEAD")
+    return "" if git("status", "--porcelain") else git("rev-parse", "--verify", "HEAD").decode().strip()
 
 
-def saved_result(name: str, commit: str) -> Result:
-    path = RESULTS / commit / f"{name}.json"
-    return Result(**json.loads(path.read_text())) if commit and path.exists() else Result()
+def tracked_state() -> bytes:
+    return git("rev-parse", "HEAD") + git("diff", "HEAD")
+
+
+def saved_results(name: str, commit: str) -> list[Result]:
+    path = RESULTS / commit / f"{name}.jsonl"
+    return [Result(**json.loads(line)) for line in path.read_text().splitlines()] if commit and path.exists() else []
 
 
 def save_result(name: str, commit: str, result: Result) -> None:
-    if commit:
-        (RESULTS / commit).mkdir(exist_ok=True)
-        (RESULTS / commit / f"{name}.json").write_text(json.dumps(asdict(result)))
+    """Add a result to the stage's earlier results, and keep the log of a failure."""
+    (RESULTS / commit).mkdir(exist_ok=True)
+    with (RESULTS / commit / f"{name}.jsonl").open("a") as file:
+        print(json.dumps(asdict(result)), file=file)
+    if result.outcome == FAILED:
+        shutil.copyfile(RESULTS / f"{name}.log", RESULTS / commit / f"{name}-{len(saved_results(name, commit))}.log")
 
 
 def run_stage(name: str, seed: int) -> Result:
@@ -94,21 +112,27 @@ def run_stage(name: str, seed: int) -> Result:
     command = ["make", name, *([stage.variable.format(seed=seed)] if stage.variable else [])]
     print(f"==> {shlex.join(command)} > {log}", flush=True)
     # A stage must not pass because its tests were skipped or deselected.
-    environment = os.environ | {"PYETCD_REQUIRE_TOOLS": "1", "MAKEFLAGS": "", "PYTEST": ""}
-    start = time.monotonic()
+    environment = {key: value for key, value in os.environ.items() if key not in SELECTING_VARIABLES}
+    environment["PYETCD_REQUIRE_TOOLS"] = "1"
+    start, source = time.monotonic(), tracked_state()
     with log.open("wb") as output:
         status = subprocess.call(command, env=environment, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
     if status:
         print(*log.read_text(errors="replace").splitlines()[-40:], sep="\n", flush=True)
-    return Result(FAILED if status else PASSED, round(time.monotonic() - start), shlex.join(command))
+    seconds = round(time.monotonic() - start)
+    if tracked_state() != source:
+        return Result(FAILED, seconds, f"Tracked files changed during `{shlex.join(command)}`. See `git status`.")
+    return Result(FAILED if status else PASSED, seconds, shlex.join(command))
 
 
-def print_table(results: dict[str, Result], commit: str) -> None:
+def print_table(results: dict[str, list[Result]], commit: str) -> None:
+    """Print a row for each run of each stage, from the oldest to the newest."""
     print(f"\nRelease check of {commit or 'uncommitted files'}\n\n{'Stage':<20}{'Result':<8}{'Time':>7}  Details")
-    for name, result in results.items():
+    rows = [(name, result) for name, runs in results.items() for result in runs or [Result()]]
+    for name, result in rows:
         duration = "" if result.outcome == NOT_RUN else f"{result.seconds // 60}:{result.seconds % 60:02}"
         print(f"{name:<20}{result.outcome:<8}{duration:>7}  {result.details}".rstrip())
-    outcomes = [result.outcome for result in results.values()]
+    outcomes = [result.outcome for _, result in rows]
     print("\n" + ", ".join(f"{outcomes.count(outcome)} {outcome}" for outcome in (PASSED, FAILED, NOT_RUN)))
 
 
@@ -128,15 +152,19 @@ def main() -> int:
 
     selected, commit = options.stages or list(STAGES), clean_commit()
     RESULTS.mkdir(parents=True, exist_ok=True)
-    results = dict.fromkeys(selected, Result())
+    earlier = {name: saved_results(name, commit) for name in STAGES}
+    results, source = dict.fromkeys(selected, Result()), tracked_state()
     try:
-        for name in selected:
+        for name in results:
             results[name] = run_stage(name, options.seed)
-            save_result(name, commit, results[name])
+            if commit and results[name].outcome != NOT_RUN:
+                save_result(name, commit, results[name])
+            if tracked_state() != source:
+                break  # The remaining stages would test other code than the table names.
     except KeyboardInterrupt:
         return 130
     finally:
-        print_table({name: results.get(name) or saved_result(name, commit) for name in STAGES}, commit)
+        print_table(earlier | {name: [*earlier[name], result] for name, result in results.items()}, commit)
     return 0 if all(result.outcome == PASSED for result in results.values()) else 1
 
 

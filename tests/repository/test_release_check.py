@@ -11,8 +11,8 @@ from tests.repository.test_first_make import write_programs
 from tests.upstream_tools import ROOT
 from tools.release_check import STAGES
 
-MAKE = """echo "$PYETCD_REQUIRE_TOOLS $*"
-case $1 in upstream) exit 2 ;; soak) kill -INT $PPID ;; esac"""
+MAKE = """echo "$PYETCD_REQUIRE_TOOLS $*$MIXED"
+case $* in upstream* | *=1300) exit 2 ;; soak) kill -INT $PPID ;; upgrade) echo more >>page.md ;; esac"""
 
 
 def commit(directory):
@@ -26,12 +26,15 @@ def check(tmp_path):
     path = write_programs(tmp_path, {"make": MAKE, "go": "", "cargo": "", "git": f'exec {shutil.which("git")} "$@"'})
     (tmp_path / ".gitignore").write_text("/.gitignore\n/build\n/programs\n")
     subprocess.run(["git", "init", "-q"], cwd=tmp_path, check=True)
+    (tmp_path / "page.md").touch()
+    subprocess.run(["git", "add", "page.md"], cwd=tmp_path, check=True)
     commit(tmp_path)
 
-    def run(*arguments):
+    def run(*arguments, **variables):
         command = [sys.executable, ROOT / "tools/release_check.py", *arguments]
-        done = subprocess.run(command, cwd=tmp_path, env={"PATH": path}, capture_output=True, text=True)
-        rows = dict(re.findall(r"^([a-z-]+) +(passed|failed|not run)", done.stdout, re.MULTILINE))
+        done = subprocess.run(command, cwd=tmp_path, env={"PATH": path} | variables, capture_output=True, text=True)
+        found = re.findall(r"^([a-z-]+) +(passed|failed|not run)", done.stdout, re.MULTILINE)
+        rows = {name: ", ".join(outcome for each, outcome in found if each == name) for name, _ in found}
         assert list(rows) == list(STAGES), done.stdout + done.stderr
         return done.returncode, {name: outcome for name, outcome in rows.items() if outcome != "not run"}
 
@@ -57,6 +60,24 @@ def test_earlier_results_are_shown_only_until_the_source_changes(check, tmp_path
     assert check("mixed") == (0, {"duel": "passed", "mixed": "passed"})
     change(tmp_path)
     assert check("fuzz") == (0, {"fuzz": "passed"})
+
+
+def test_failed_seed_keeps_its_row_and_its_log_after_another_seed_passes(check, tmp_path):
+    assert check("--seed=13", "duel") == (1, {"duel": "failed"})
+    assert check("--seed=14", "duel") == (0, {"duel": "failed, passed"})
+    (log,) = tmp_path.glob("build/release-check/*/duel-1.log")
+    assert "DUEL_SEED=1300" in log.read_text()
+
+
+@pytest.mark.parametrize("uncommitted", ["", "an earlier edit"])
+def test_stage_that_changes_a_tracked_file_fails_and_ends_the_check(check, tmp_path, uncommitted):
+    (tmp_path / "page.md").write_text(uncommitted)
+    assert check("duel", "upgrade", "fuzz") == (1, {"duel": "passed", "upgrade": "failed"})
+
+
+def test_environment_cannot_narrow_a_stage(check, tmp_path):
+    check("mixed", MIXED="--only 3.6")
+    assert (tmp_path / "build/release-check/mixed.log").read_text() == "1 mixed\n"
 
 
 def test_every_stage_is_a_make_target():
