@@ -152,8 +152,8 @@ def test_move_guide_ends_on_a_newer_etcd_with_the_same_revisions_and_no_pyetcd_p
 def test_move_rehearsal_reads_the_targets_write_from_the_source_after_the_rollback(tmp_path: Path) -> None:
     require_tool("etcdctl")
     require_haproxy()
-    source, *steps = blocks("guides/migration/move.md", "sh", "Rehearse on one machine")
-    output = run_on_free_ports(WITH_PROXY + source + move_steps(*steps), tmp_path)
+    source, proxy, *steps = blocks("guides/migration/move.md", "sh", "Rehearse on one machine")
+    output = run_on_free_ports(WITH_PROXY + source + proxy + move_steps(*steps), tmp_path)
     assert output.endswith("greeting\nmoved\n")
 
 
