@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from pyetcd.launch.ports import free_port
-from tests.doc_pages import section
-from tests.docs.shell import commands, run
+from tests.doc_pages import blocks, section
+from tests.docs.shell import commands, run, run_on_free_ports
 from tests.upstream_tools import require_tool
 
 pytestmark = pytest.mark.all
@@ -47,3 +47,12 @@ def test_commands_in_the_tls_guide_let_a_client_with_a_valid_certificate_write_a
     documented_errors = re.findall(r"^\| `(.*?)`", section("guides/troubleshooting.md", "TLS errors"), re.MULTILINE)
     for actual, documented in zip((none, authority, address), documented_errors, strict=True):
         assert all(part in actual for part in documented.split("…")), (documented, actual)
+
+
+def test_python_client_example_reads_a_key_with_a_certificate_and_a_password(tmp_path: Path) -> None:
+    require_tool("etcdctl")
+    (example,) = blocks("guides/python-client.md", "py", "Connect")
+    script = "export ETCD_LISTEN_PEER_URLS=http://127.0.0.1:2380\n" + commands(PAGE)
+    script += commands("guides/authentication.md") + f"python - <<'END'\n{example}END\n"
+    # The quotes keep run_on_free_ports from adding --endpoints, which conflicts with the guide's ETCDCTL_ENDPOINTS.
+    assert run_on_free_ports(script.replace("etcdctl ", "'etcdctl' "), tmp_path).endswith("OK\nnavy\n")
