@@ -62,6 +62,7 @@ nav:
           - guides/sizing.md
           - guides/monitoring.md
           - guides/upgrades.md
+          - guides/upgrade-from-checkout.md
           - guides/disaster-recovery.md
       - Backup:
           - guides/backup/point-in-time-recovery.md
@@ -152,6 +153,10 @@ nav:
       - concepts/how-backup-works.md
       - concepts/how-migration-works.md
       - concepts/how-replay-works.md
+      - concepts/how-conformance-works.md
+      - concepts/how-the-control-plane-works.md
+      - concepts/how-the-client-works.md
+      - concepts/how-the-value-cache-works.md
       - concepts/benchmarks.md
       - concepts/tool-benchmarks.md
       - concepts/verification.md
