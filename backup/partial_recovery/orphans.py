@@ -5,15 +5,32 @@ from __future__ import annotations
 from contextlib import suppress
 
 from .finish_objects import find_owner, owner_id
+from .finished_jobs import is_finished_job
 from .kubernetes_api import APIRequestRejected, KubernetesAPI, ObjectID
-from .kubernetes_manifests import CLAIM, Selected, group_kind, marker_of, skip_reason
+from .kubernetes_manifests import CLAIM, Selected, custom_owners, group_kind, marker_of, skip_reason
 from .object_selection import ArchivedObject
 from .workload_state import is_past_run, needs_old_revision
 
 
-def find_orphans(api: KubernetesAPI, selected: Selected) -> dict[ObjectID, str]:
-    """Return the reason for skipping each object whose owners are all gone and are not meant to return."""
-    orphans: dict[ObjectID, str] = {}
+def find_removed_jobs(api: KubernetesAPI, selected: Selected) -> dict[ObjectID, str]:
+    """Return the reason for skipping each finished Job that its custom resources have outlived, as after its TTL."""
+
+    def was_never_deleted(owner: ArchivedObject) -> bool:
+        current = find_owner(api, owner.id)
+        return current is not None and current["metadata"]["uid"] == owner.uid
+
+    removed = {}
+    for job in filter(is_finished_job, selected.values()):
+        owners = custom_owners(job, selected)
+        with suppress(APIRequestRejected):  # The recovery of the object reports the same error.
+            if owners and all(map(was_never_deleted, owners)) and api.get(job.id) is None:
+                removed[job.id] = "the Job had finished, and its owner was not deleted"
+    return removed
+
+
+def find_orphans(api: KubernetesAPI, selected: Selected, skipped: dict[ObjectID, str]) -> dict[ObjectID, str]:
+    """Return ``skipped`` plus the reason for skipping each object whose owners are all gone and will not return."""
+    orphans = dict(skipped)
     visited: set[ObjectID] = set()
 
     def stays_away(owner: ObjectID) -> bool:

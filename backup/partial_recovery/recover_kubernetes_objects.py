@@ -47,7 +47,7 @@ from .kubernetes_manifests import (
 from .object_comparison import Changes, find_changes, revert
 from .object_selection import ArchivedObject
 from .object_status import has_lasting_status, restore_status
-from .orphans import find_orphans
+from .orphans import find_orphans, find_removed_jobs
 from .overwrite_object import overwrite_object
 from .results import RecoveryAction as Action
 from .results import RecoveryOutcome, Result
@@ -120,7 +120,9 @@ class ObjectRecovery:
             if is_required and archived.fields["metadata"].get("deletionTimestamp"):
                 raise AlreadyTerminating(archived)
         self._check_namespaces()
-        self._orphans = find_orphans(self._api, self._selected)
+        # An overwritten owner can make its operator look for a finished Job again.
+        removed_jobs = {} if self._overwrite else find_removed_jobs(self._api, self._selected)
+        self._orphans = find_orphans(self._api, self._selected, removed_jobs)
         for orphan in self._orphans:
             del self._selected[orphan.key]
         postponed: dict[ObjectID, ArchivedObject] = {}

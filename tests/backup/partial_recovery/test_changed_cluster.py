@@ -383,8 +383,8 @@ def owned_by(namespace, owner):
     return {"ownerReferences": [{"apiVersion": owner.api_version, "kind": owner.kind, "name": owner.name, "uid": uid}]}
 
 
-def archive_finished_job(namespace, conditions=("SuccessCriteriaMet", "Complete"), **status):
-    """Back up a Database that owns a finished Job, whose TTL has expired since. Neither exists in the cluster."""
+def archive_finished_job(namespace, conditions=("SuccessCriteriaMet", "Complete"), keep_owner=False, **status):
+    """Back up a Database that owns a finished Job, whose TTL has expired since. By default, delete the Database."""
     database, then = namespace.create("example.com/v1", "Database"), "2020-01-01T00:00:00Z"
     metadata = {"name": "a", "namespace": namespace.name, **owned_by(namespace, database)}
     job = {"apiVersion": "batch/v1", "kind": "Job", "metadata": metadata, "spec": JOB | {"ttlSecondsAfterFinished": 60}}
@@ -393,7 +393,8 @@ def archive_finished_job(namespace, conditions=("SuccessCriteriaMet", "Complete"
     job["status"] = {"startTime": then, "conditions": conditions, **status}
     namespace.back_up()
     namespace.stored[f"/registry/jobs/{namespace.name}/a".encode()] = json.dumps(job).encode()
-    namespace.api._request("DELETE", namespace.api._path(database))
+    if not keep_owner:
+        namespace.api._request("DELETE", namespace.api._path(database))
     return ObjectID.of(job)
 
 
@@ -433,6 +434,18 @@ def test_job_that_cannot_be_recovered_as_finished_is_suspended(namespace, monkey
     assert "recovered suspended" in capsys.readouterr().out and namespace.api.get(job)["spec"]["suspend"]
     assert not namespace.recover(overwrite=True)
     assert not namespace.images()
+
+
+def test_expired_job_of_an_owner_that_was_never_deleted_is_recovered_only_with_overwrite(namespace):
+    archive_finished_job(namespace, keep_owner=True)
+    assert not namespace.recover()
+    assert namespace.recover(overwrite=True) == {"Job": "create"}
+
+
+def test_finished_job_is_recovered_if_its_owner_was_re_created(namespace):
+    archive_finished_job(namespace)
+    namespace.create("example.com/v1", "Database")
+    assert namespace.recover() == {"Job": "create"}
 
 
 def test_job_that_replaced_a_finished_job_is_not_overwritten(namespace):
