@@ -67,7 +67,9 @@ def test_allow_dirty_selects_the_same_cases_after_it_has_emptied_the_store(dedic
         etcd.client().put("old", "")
         for _ in range(2):
             main(["run", f"--endpoint={etcd.url}", *options])
-            assert bool(json.loads(capsys.readouterr().out)["steps"]) is dedicated
+            output = capsys.readouterr()
+            assert bool(json.loads(output.out)["steps"]) is dedicated
+            assert ("add --dedicated-cluster" in output.err) is not dedicated
 
 
 def test_refusal_of_a_used_store_names_its_keys(capsys):
