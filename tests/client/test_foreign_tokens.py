@@ -80,6 +80,22 @@ def test_pause_causes_a_login_only_if_the_token_hangs_afterward(pause, latency, 
     assert tokens == ([] if has_moved else ["new.3"])
 
 
+def test_renewal_after_a_pause_waits_for_one_probe_without_the_token_and_one_with_it():
+    sent_tokens = []
+
+    def member(target, path):
+        if path == AUTHENTICATE:
+            return rpc.AuthenticateResponse(token="valid.9").SerializeToString()
+        sent_tokens.append(target.token)
+        if len(sent_tokens) == 1:
+            raise CallFailed(DEADLINE_EXCEEDED, "no response")
+        return b""
+
+    session = Session(Scripted(member), ["a"], Login("u", "p"), 5.0)
+    run(session.call(KEEP_ALIVE, rpc.LeaseKeepAliveRequest(), timeout=3, wait_for_ready=True, background=True))
+    assert sent_tokens[1:-1] == ["", "valid.9"]
+
+
 def enable_authentication(endpoint):
     with Connection(endpoint) as connection:
         connection.call("Auth/UserAdd", rpc.AuthUserAddRequest(name="root", password="secret"))

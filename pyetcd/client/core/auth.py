@@ -47,6 +47,7 @@ class AuthTokenCache:
         self._transport, self._login, self._timeout = transport, login, timeout
         self._token: str | None = None
         self._suspect: str | None = None
+        self._responsive_endpoint: str | None = None
 
     @property
     def has_user(self) -> bool:
@@ -76,12 +77,17 @@ class AuthTokenCache:
     def suspect(self, token: str | None) -> None:
         """Test ``token`` before its next use, because a request has timed out, and may have reached another cluster."""
         if self._token == token:
-            self._suspect = token
+            self._suspect, self._responsive_endpoint = token, None
+
+    def record_probe_response(self, endpoint: str) -> None:
+        """Note that ``endpoint`` has responded without a token, which saves the next token test a round trip."""
+        self._responsive_endpoint = endpoint
 
     async def _log_in(self, login: Login, target: Target, rejected_token: str | None) -> str:
         token = self._token
         if token and token == self._suspect != rejected_token:
-            if await token_hangs(self._transport, target.endpoint, token) and self._token == token:
+            has_responded, self._responsive_endpoint = self._responsive_endpoint == target.endpoint, None
+            if await token_hangs(self._transport, target.endpoint, token, has_responded) and self._token == token:
                 self._token = None
             token, self._suspect = self._token, None
         if token is None or token == rejected_token:  # otherwise a concurrent attempt has just replaced the token

@@ -14,8 +14,10 @@ HANG_SECONDS = 0.5
 HANG_FACTOR = 4  # A hanging token takes at least this many times as long as a request without a token.
 
 
-async def token_hangs(transport: Transport, endpoint: str, token: str) -> bool:
+async def token_hangs(transport: Transport, endpoint: str, token: str, has_responded: bool) -> bool:
     """Return whether ``endpoint`` leaves a probe with ``token`` unanswered, between two prompt responses without it.
+
+    ``has_responded`` says that the caller already has the first of those responses.
 
     Raises NotSent if the member does not respond at all, which says nothing about the token.
     """
@@ -31,7 +33,8 @@ async def token_hangs(transport: Transport, endpoint: str, token: str) -> bool:
                 raise NotSent(failure.code, failure.text) from None
         return transport.now() - began
 
-    await response_time("", PROBE_TIMEOUT)
+    if not has_responded:
+        await response_time("", PROBE_TIMEOUT)
     seconds = HANG_SECONDS
     while True:
         try:

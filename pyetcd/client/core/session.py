@@ -247,6 +247,7 @@ class Session:
                 if classify_failure(failure, idempotent=True) is RetryAction.GO_ON:
                     self._fail_over(endpoint)
                     continue
+            self._tokens.record_probe_response(endpoint)
             return True
         return False
 
