@@ -18,6 +18,7 @@ from ..source.membership import list_members
 
 STARTED, HANDLED = "grpc_server_started_total", "grpc_server_handled_total"
 REQUESTS, SERVER_ID = "etcd_server_client_requests_total", "etcd_server_id"
+REVISION = "etcd_debugging_mvcc_current_revision"
 HEALTH_SERVICE, HEALTH_WATCH = "grpc.health.v1.Health", "HealthWatch"
 
 
@@ -34,6 +35,7 @@ class Counters:
     handled: Counter[str] = field(default_factory=Counter)
     requests: Counter[str] = field(default_factory=Counter)
     streams: Counter[str] = field(default_factory=Counter)
+    revision: float = 0.0  # 0 if the member does not report its revision.
 
 
 def parse_counters(page: bytes | None) -> Counters | None:
@@ -45,7 +47,8 @@ def parse_counters(page: bytes | None) -> Counters | None:
         return None
     started, handled = _sums(page, STARTED, "grpc_method"), _sums(page, HANDLED, "grpc_method")
     streams = _sums(page, REQUESTS, "client_api_version", type="stream")
-    return Counters(ids[0], started, handled, _sums(page, REQUESTS, "client_api_version"), streams)
+    revision = max((each.value for each in samples(page, REVISION)), default=0.0)
+    return Counters(ids[0], started, handled, _sums(page, REQUESTS, "client_api_version"), streams, revision)
 
 
 def _sums(page: bytes | None, metric: str, label: str, **only: str) -> Counter[str]:

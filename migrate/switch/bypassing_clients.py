@@ -68,6 +68,8 @@ class HoldCheck:
         self._name, self._options, self._read = name, options, read
         self._members, self._own_streams, self._tolerates_readers = members, own_streams, tolerates_readers
         self._last: Reading = {}
+        self._first_revision = 0.0
+        self._uncounted_txns = 0
 
     def run(self, pause: Pause) -> list[str]:
         """Return warnings once the held clients are gone. Raises MigrateError if clients bypass the hold."""
@@ -75,6 +77,7 @@ class HoldCheck:
         if self._options.accept_unfenced_clients:
             patience = min(patience, QUIET_SECONDS)
         self._last = self._read()
+        self._first_revision = _revision(self._last)
         began = read_at = pause.seconds
         while self._must_leave(traffic := self._observe(pause, POLL_SECONDS)):  # Connections take a moment to close.
             may_be_stopping = not self._options.proxy and read_at < began + STOP_SECONDS
@@ -102,7 +105,7 @@ class HoldCheck:
         usage = SourceUsage(seconds=seconds, members=self._members, **count_requests(readings, *self._own_streams()))
         if not usage.observed_members:
             return Traffic(usage, "", "", "")
-        new = _started_calls(readings, *WRITES) + new_renewal_streams(readings) if usage.direct_requests else 0
+        new = self._count_new_writes(readings, usage)
         running, downloads = (min(open_calls(each, *methods) for each in readings) for methods in (WRITES, DOWNLOADS))
         return Traffic(
             usage,
@@ -110,6 +113,16 @@ class HoldCheck:
             format_count(running, "running write") if running > 0 else "",
             format_count(downloads, "running download") if downloads > 0 else "",
         )
+
+    def _count_new_writes(self, readings: list[Reading], usage: SourceUsage) -> int:
+        """A Txn can be a read, so the hold of a custom command counts it only once the revision has changed."""
+        count, txns = self._uncounted_txns, self._uncounted_txns
+        if usage.direct_requests:
+            count += _started_calls(readings, *WRITES) + new_renewal_streams(readings)
+            txns += _started_calls(readings, "Txn")
+        is_unchanged = 0 < self._first_revision == _revision(readings[-1])
+        self._uncounted_txns = txns if is_unchanged and not self._options.proxy else 0
+        return count - self._uncounted_txns
 
     def _report(self, traffic: Traffic, *, is_harmful: bool) -> list[str]:
         name, options = self._name, self._options
@@ -129,6 +142,10 @@ def not_checked(name: str, reason: str) -> str:
 
 def open_calls(reading: Reading, *methods: str) -> int:
     return sum(each.started[method] - each.handled[method] for each in reading.values() for method in methods)
+
+
+def _revision(reading: Reading) -> float:
+    return max((each.revision for each in reading.values()), default=0.0)
 
 
 def _started_calls(readings: list[Reading], *methods: str) -> int:

@@ -1,8 +1,10 @@
 """Which of the clients that remain during a hold undo the switch."""
 
+from dataclasses import replace
+
 import pytest
 from pyetcd.migrate.errors import MigrateError
-from pyetcd.migrate.preflight.source_metrics import local_counters
+from pyetcd.migrate.preflight.source_metrics import local_counters, parse_counters
 from pyetcd.migrate.switch.bypassing_clients import HoldCheck
 from pyetcd.migrate.switch.options import CutoverOptions
 
@@ -41,11 +43,11 @@ CLIENTS = {  # the outcomes with --proxy and with custom commands
 }
 
 
-def outcome(client, **options):
+def outcome(client, revision=lambda now: 0, **options):
     pause = SimulatedPause()
 
     def read():
-        return {"member": local_counters([client(pause.seconds)])}
+        return {"member": replace(local_counters([client(pause.seconds)]), revision=revision(pause.seconds))}
 
     try:
         warnings = HoldCheck("the source", CutoverOptions(**options), read, tolerates_readers=True).run(pause)
@@ -61,3 +63,20 @@ def test_remaining_client_undoes_the_switch_only_if_it_is_harmful_and_not_accept
     assert [outcome(client, proxy="dir"), outcome(client, hold_command="true")] == expected
     if "undoes" in expected:
         assert outcome(client, proxy="dir", accept_unfenced_clients=True) == "warns"
+
+
+def test_read_only_transactions_during_a_custom_hold_only_cause_a_warning():
+    assert outcome(calls("KV/Txn", 0.1), lambda now: 7, hold_command="true") == "warns"
+
+
+def test_transaction_that_commits_after_the_next_reading_undoes_a_custom_hold():
+    assert outcome(calls("KV/Txn", 0.01, end=0.015), lambda now: 7 + (now > 0.1), hold_command="true") == "undoes"
+
+
+def test_transactions_without_a_change_undo_a_proxy_hold():
+    assert outcome(calls("KV/Txn", 0.1), lambda now: 7, proxy="dir") == "undoes"
+
+
+def test_revision_in_exponent_notation_is_parsed_exactly():
+    page = b'etcd_server_id{server_id="a"} 1\netcd_debugging_mvcc_current_revision 1.2345678e+07\n'
+    assert parse_counters(page).revision == 12_345_678
