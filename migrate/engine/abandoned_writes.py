@@ -43,6 +43,7 @@ class AbandonedWrites:
         self.returned_at = float("-inf")
         self._path = directory / f"{cluster_name}-abandoned.json"
         self._in_flight = directory / f"{cluster_name}-in-flight.jsonl"
+        self._descriptor: int | None = None  # That file stays open while writes are in flight.
         self._checksums: list[str] = []
         self._lock = Lock()
         self._is_saved = True
@@ -63,9 +64,11 @@ class AbandonedWrites:
         """Record a write before it is sent, and return its checksum."""
         puts = [(each.request_put.key, each.request_put.value) for each in operations if is_put(each)]
         checksum = _checksum(puts, map(operation_key, operations))
-        flags = os.O_WRONLY | os.O_APPEND | os.O_CREAT
-        with self._lock, suppress(OSError), open(os.open(self._in_flight, flags, 0o600), "wb", buffering=0) as file:
-            file.write(f"{json.dumps([*recipient, checksum])}\n".encode())
+        line = f'[{json.dumps(recipient.url)}, {recipient.member}, "{checksum}"]\n'
+        with self._lock, suppress(OSError):
+            if self._descriptor is None:
+                self._descriptor = os.open(self._in_flight, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o600)
+            os.write(self._descriptor, line.encode())
         return checksum
 
     def record_outcomes(self, unknown: list[str], silent: Recipient | None) -> None:
@@ -75,6 +78,7 @@ class AbandonedWrites:
                 self._checksums, self._is_saved = (self._checksums + unknown)[-MAX_REMEMBERED:], False
             if silent is not None:
                 self.unanswered[silent] = time.monotonic()
+            self._close_file()
             if not self._is_saved:
                 self._save()
             self._in_flight.unlink()
@@ -96,6 +100,11 @@ class AbandonedWrites:
             if is_ours := self.explains(transaction):
                 self._checksums.remove(_checksum_of_events(transaction))
             return is_ours
+
+    def _close_file(self) -> None:
+        descriptor, self._descriptor = self._descriptor, None
+        if descriptor is not None:
+            os.close(descriptor)
 
     def _save(self) -> None:
         self._is_saved = False

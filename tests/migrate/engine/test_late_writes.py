@@ -60,7 +60,8 @@ def abandon_writes(pair, error=CallAbandoned, *, is_killed=False):
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(PipelinedCalls, "start", start)
         if is_killed:
-            patch.setattr(pair.destination.ownership.abandoned, "record_outcomes", Mock())
+            abandoned = pair.destination.ownership.abandoned
+            patch.setattr(abandoned, "record_outcomes", lambda *_: abandoned._close_file())
         with pytest.raises(WriteOutcomeUnknown):
             pair.destination.apply(waiting_changes(pair))
     return held
