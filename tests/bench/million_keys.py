@@ -34,20 +34,32 @@ class Size:
     memory: int
     rss_restarted: int
     restart_seconds: float
+    small_cache_memory: int | None
 
 
-def measure_size(server: Server, keys: int) -> Size:
+def small_cache_memory(server: Server) -> int:
+    server.stop()
+    flags = server.flags
+    server.flags = (*flags, "--value-cache-bytes=32MiB")
+    server.start(timeout=120)
+    server.flags = flags
+    measure.settle(server.pid)
+    return measure.anonymous_bytes(server.pid)
+
+
+def measure_size(server: Server, keys: int, *, has_value_cache: bool) -> Size:
     started_at = time.monotonic()
     fill("million/", keys)(server)
     elapsed = time.monotonic() - started_at
     measure.settle(server.pid)
+    small = small_cache_memory(server) if has_value_cache else None
     restarts = []
     for _ in range(RESTARTS):
         server.stop()
         restarts.append(server.start(timeout=120))
     measure.settle(server.pid)
     memory = measure.anonymous_bytes(server.pid)
-    return Size(elapsed, memory, measure.rss_bytes(server.pid), sorted(restarts)[RESTARTS // 2])
+    return Size(elapsed, memory, measure.rss_bytes(server.pid), sorted(restarts)[RESTARTS // 2], small)
 
 
 def measure_latency(server: Server, seconds: float, flags: str = "") -> Load:

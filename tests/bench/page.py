@@ -24,6 +24,7 @@ REQUESTS = {
 """The page's titles for the workloads of loads.py that it shows. `make bench` prints all workloads."""
 SIZES = (
     ("Memory after a restart (MiB)", "memory", 1 / MIB),
+    ("Memory after a restart with a 32 MiB value cache (MiB)", "small_cache_memory", 1 / MIB),
     ("RSS after a restart, including file pages (MiB)", "rss_restarted", 1 / MIB),
     ("Time to restart (s)", "restart_seconds", 1),
 )

@@ -146,7 +146,8 @@ class Suite:
             for side, server in list(servers.items()):
                 try:
                     server.start()
-                    self.results["sizes"][side] = asdict(million_keys.measure_size(server, keys))
+                    size = million_keys.measure_size(server, keys, has_value_cache=side != "official")
+                    self.results["sizes"][side] = asdict(size)
                     print(f"  million {side} {self.results['sizes'][side]}", flush=True)
                 except (NotReady, LoadFailed) as problem:
                     self.failed("million", side, problem)
