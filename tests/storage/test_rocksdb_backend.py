@@ -24,6 +24,7 @@ from pyetcd.storage import rocksdb_backend
 from pyetcd.storage.bbolt_size_estimate import PAGE, SizeEstimate
 from pyetcd.storage.rocksdb_backend import RocksBackend
 from pyetcd.storage.rocksdb_options import options
+from tests.clusters.cluster import eventually
 from tests.examples import examples
 
 buckets = st.sampled_from([Bucket.KEY, Bucket.META, Bucket.LEASE, Bucket.MEMBERS_REMOVED])
@@ -350,4 +351,19 @@ def test_defragmentation_needs_room_for_unflushed_rows_twice_and_writes_nothing_
         with pytest.raises(rocksdb_backend.DefragmentationFailed, match="no space left on device"):
             backend.compact_files()
     assert backend.size_on_disk() >> 20 == (2 if is_flushed else 0)
+    backend.close()
+
+
+def test_defragmentation_needs_room_only_once_for_rows_that_rocksdb_flushed_by_itself(tmp_path, monkeypatch):
+    monkeypatch.setattr("pyetcd.storage.rocksdb_options._MEMTABLE", 4 << 20)
+    backend = RocksBackend(str(tmp_path))
+    monkeypatch.setattr(os, "statvfs", lambda _: os.statvfs_result((1024, 1024, 90000, 7000, 7000, 0, 0, 0, 0, 255)))
+    for key, size in ((b"a", 6 << 20), (b"b", 2 << 20)):
+        backend.put(Bucket.KEY, key, bytes(size))
+        backend.commit()
+    backend.delete(Bucket.KEY, b"b")
+    backend.commit()
+    eventually(lambda: not backend._db.property_int_value("rocksdb.num-immutable-mem-table"))
+    backend.compact_files()
+    assert backend.size_on_disk() < 7000 << 10
     backend.close()
