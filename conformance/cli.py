@@ -22,8 +22,8 @@ SAME, DIFFERENT, CANNOT_TEST = 0, 1, 2
 EXIT_STATUS = "The exit status is 0 if the server passed, 1 if it failed, and 2 if it could not be tested."
 RUNNING_SERVER_WARNING = "Warning: If you test a running server, the tests can delete any of its keys."
 ALLOW_DIRTY_HELP = (
-    "Delete all keys and leases on a running server before the test. Users and roles are kept. Tests that would block "
-    "other clients then need --dedicated-cluster."
+    "Delete all keys and leases on a running server before the test. Users and roles are kept. If the server has data, "
+    "tests that would block other clients also need --dedicated-cluster."
 )
 DEDICATED_HELP = (
     "Confirm that nobody else uses the cluster behind the endpoint. The tests may then change its authentication, "

@@ -7,7 +7,6 @@ import shlex
 from collections.abc import Callable, Generator, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
-from dataclasses import replace
 from pathlib import Path
 
 import grpc
@@ -45,7 +44,6 @@ from .stress.as_case import STRESS_CASE, run_stress_case
 from .stress.command import stress
 from .targets.target import (
     ManagedTarget,
-    RemoteTarget,
     Target,
     read_version,
     remote_targets,
@@ -90,22 +88,10 @@ def run(arguments: argparse.Namespace) -> int:
         console.print(f"{case}: {effect}\n  {command}")
     entries = [*describe_accepted(report.accepted_entries), *map(describe_fixed, report.fixed)]
     console.print("\n".join([*entries, report.summary(), *report.skip_messages()]))
-    if _skips_for_allow_dirty(target) and not arguments.kubernetes:
-        console.print(
-            "With --allow-dirty, tests that would block other clients are skipped. "
-            "If nobody else uses the cluster, add --dedicated-cluster."
-        )
     if not (report.compared_steps or report.is_checked):
         raise CannotTest("no case could run on this server: " + report.first_reason())
     console.print(report.verdict())
     return 0 if report.same else 1
-
-
-def _skips_for_allow_dirty(target: Target) -> bool:
-    if not (isinstance(target, RemoteTarget) and target.external):
-        return False
-    found = target.external.preflight
-    return found.allow_dirty and not found.unused and replace(found, is_dedicated=True).unused
 
 
 def _apply_baselines(arguments: argparse.Namespace, report: Report, release: Baseline) -> None:

@@ -61,15 +61,14 @@ def test_possible_proxy_gets_the_same_sequence_without_compactions_on_each_run(c
 
 
 @pytest.mark.parametrize("dedicated", [False, True])
-def test_allow_dirty_selects_the_same_cases_after_it_has_emptied_the_store(dedicated, capsys):
+def test_allow_dirty_skips_blocking_cases_only_if_a_shared_store_has_data(dedicated, capsys):
     options = ["--allow-dirty", "--only=kv/quota_alarm_only", "--json=-", *["--dedicated-cluster"] * dedicated]
     with Etcd() as etcd:
         etcd.client().put("old", "")
-        for _ in range(2):
+        for is_empty in (False, True):
             main(["run", f"--endpoint={etcd.url}", *options])
-            output = capsys.readouterr()
-            assert bool(json.loads(output.out)["steps"]) is dedicated
-            assert ("add --dedicated-cluster" in output.err) is not dedicated
+            assert bool(json.loads(capsys.readouterr().out)["steps"]) is (dedicated or is_empty)
+            etcd.client().delete("old")
 
 
 def test_refusal_of_a_used_store_names_its_keys(capsys):

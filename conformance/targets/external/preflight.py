@@ -65,8 +65,7 @@ class Preflight:
     @property
     def unused(self) -> bool:
         """Whether the server is a single node without users, and nothing suggests that it has other clients."""
-        # The option counts as data, because the first run empties the store and the next must select the same tests.
-        has_clients = (self.allow_dirty or self.baseline.contents) and not self.is_dedicated
+        has_clients = self.baseline.contents and not self.is_dedicated
         return self.is_single_node and not (self.may_be_proxy or self.has_users or has_clients)
 
     @property
