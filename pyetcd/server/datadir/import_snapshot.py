@@ -127,21 +127,25 @@ class SnapshotInspector:
             puts = [kvpb.KeyValue.FromString(body) for key, body in rows if not from_key(key) & TOMBSTONE]
             leases = {each.id: each.ttl for each in (from_record(row, 0) for _, row in reader.rows(Bucket.LEASE))}
             revision = max([1, *(int.from_bytes(each[:8], "big") for each in ends)])
-        return revision, latest_changes(snapshot) or {kv.key: kv.mod_revision for kv in reversed(puts)}, leases
+        return (
+            revision,
+            latest_changes(snapshot) or {kv.key: kv.mod_revision for kv in reversed(puts) if kv.key},
+            leases,
+        )
 
 
 def latest_changes(snapshot: Path) -> dict[bytes, int]:
     """Return the most recently written keys of a snapshot, each mapped to its mod revision, oldest first.
 
     These keys serve as a fingerprint of the cluster's history. The result has at most RECENT_CHANGES keys. It omits
-    deleted keys and keys that have a lease.
+    deleted keys, keys that have a lease, and the row without a key that --bump-revision adds.
     """
     found: dict[bytes, int] = {}
     changed: set[bytes] = set()
     with BboltReader(str(snapshot)) as reader:
         for key, body in islice(reader.rows(Bucket.KEY, backwards=True), MAX_SCANNED_ROWS):
             kv = kvpb.KeyValue.FromString(body)
-            if not (from_key(key) & TOMBSTONE or kv.lease or kv.key in changed):
+            if kv.key and not (from_key(key) & TOMBSTONE or kv.lease or kv.key in changed):
                 found[kv.key] = kv.mod_revision
             changed.add(kv.key)
             if len(found) == RECENT_CHANGES:
