@@ -166,7 +166,7 @@ def _add_restore(group: CommandParser) -> None:
         metavar="N|clock",
         help="Increase the revision of the restored data by N, so that clients do not see the revision go backward "
         "after the restore (default: %(default)s). For a single-node cluster, 'clock' sets the revision to the Unix "
-        "time in microseconds, so that a later restore has a higher revision. Requires --mark-compacted.",
+        "time multiplied by 10000, so that a later restore has a higher revision. Requires --mark-compacted.",
     )
     add(
         "--mark-compacted",

@@ -11,6 +11,7 @@ from pyetcd.backup.file_names import BaseSnapshot
 
 from pyetcd.cli.main import main
 from pyetcd.server.datadir import revision_bump
+from pyetcd.server.datadir.import_snapshot import SnapshotInspector
 from pyetcd.server.datadir.state_at_revision import key_rows, read_revision_range, save_past_state, snapshot_state
 from tests.backup.recorded import NOON, Recording, Source
 from tests.backup.restored_data import restored_etcd, values_in
@@ -18,7 +19,7 @@ from tests.migrate.workload import Client
 
 BUMP = ["--bump-revision=1000", "--mark-compacted"]
 CLOCK_BUMP = ["--bump-revision=clock", "--mark-compacted"]
-MICROSECONDS = 1_800_000_000_000_000
+CLOCK_REVISION = 18_000_000_000_000
 Output = pytest.CaptureFixture[str]
 
 
@@ -44,11 +45,11 @@ def test_restored_file_omits_the_history_that_the_source_had_compacted(archive: 
     assert next(key_rows(restore(archive, f"--at={at}")))[1].mod_revision == first
 
 
-@pytest.mark.parametrize(("now", "bump"), [(MICROSECONDS, MICROSECONDS - 5), (11, 1_000_000_006)])
+@pytest.mark.parametrize(("now", "bump"), [(CLOCK_REVISION, CLOCK_REVISION - 5), (11, 1_000_000_006)])
 def test_restore_output_suggests_the_bump_revision_option(
     archive: Path, capsys: Output, monkeypatch: pytest.MonkeyPatch, now: int, bump: int
 ) -> None:
-    monkeypatch.setattr(revision_bump, "time_ns", lambda: now * 1000)
+    monkeypatch.setattr(revision_bump, "time_ns", lambda: now * 100_000)
     restore(archive, "--revision=5")
     assert f"--bump-revision {bump} --mark-compacted" in capsys.readouterr().out
 
@@ -56,17 +57,23 @@ def test_restore_output_suggests_the_bump_revision_option(
 def test_later_restore_of_an_earlier_revision_is_higher_with_the_clock_bump(
     archive: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    for revision, now in ((11, MICROSECONDS), (5, MICROSECONDS + 1)):
-        monkeypatch.setattr(revision_bump, "time_ns", lambda now=now: now * 1000)
+    for revision, now in ((11, CLOCK_REVISION), (5, CLOCK_REVISION + 1)):
+        monkeypatch.setattr(revision_bump, "time_ns", lambda now=now: now * 100_000)
         restored = restore(archive, f"--revision={revision}", *CLOCK_BUMP)
         assert read_revision_range(restored) == (now, now)
         restored.unlink()
 
 
+def test_clock_revision_is_exact_in_the_number_format_of_lua(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(revision_bump, "time_ns", lambda: 4_123_456_789_123_456_789)
+    revision = 5 + revision_bump.clock_bump(5, 5)
+    assert f"{revision:.14g}" == str(revision)
+
+
 def test_clock_bump_fails_and_suggests_a_number_if_the_archive_is_ahead_of_the_clock(
     archive: Path, capsys: Output, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(revision_bump, "time_ns", lambda: 11_000)
+    monkeypatch.setattr(revision_bump, "time_ns", lambda: 1_100_000)
     assert main(["backup", "restore", str(archive), "--revision=5", f"--output={archive}.db", *CLOCK_BUMP]) == 1
     assert "--bump-revision 1000000006" in capsys.readouterr().err
     assert not archive.with_suffix(".db").exists()
@@ -116,3 +123,7 @@ def test_backup_and_restore_work_without_hard_links_and_chmod(tmp_path: Path, mo
     Recording(Source(), tmp_path / "archive").second((b"k", b"v"))
     assert values_in(restore(tmp_path / "archive", "--at=latest")) == {b"k": b"v"}
     assert sorted(each.name for each in tmp_path.iterdir()) == ["archive", "archive.db"]
+
+
+def test_row_of_a_revision_bump_is_not_a_key_that_identifies_a_seed(archive: Path) -> None:
+    assert SnapshotInspector().read_contents(restore(archive, "--revision=5", *BUMP)) == (1005, {b"k": 5}, {})

@@ -135,8 +135,8 @@ def test_restore_with_the_bump_revision_option_increases_the_revision(snapshot: 
 def test_clock_bump_does_not_accumulate_when_a_restored_cluster_is_restored_again(
     snapshot: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    for now in (1_800_000_000_000_000, 1_800_000_000_000_001):
-        monkeypatch.setattr(revision_bump, "time_ns", lambda now=now: now * 1000)
+    for now in (18_000_000_000_000, 18_000_000_000_001):
+        monkeypatch.setattr(revision_bump, "time_ns", lambda now=now: now * 100_000)
         data_dir = tmp_path / str(now)
         assert restore(snapshot, data_dir, "--bump-revision=clock", "--mark-compacted") == 0
         assert state(data_dir)[Bucket.KEY][-1] == (main_key(now), b"")
@@ -154,7 +154,7 @@ def test_clock_bump_fails_and_suggests_a_number_for_several_members_or_a_clock_t
     others: str,
     bump: int,
 ) -> None:
-    monkeypatch.setattr(revision_bump, "time_ns", lambda: now * 1000)
+    monkeypatch.setattr(revision_bump, "time_ns", lambda: now * 100_000)
     url = "http://localhost:2380"
     flags = (f"--initial-cluster=m1={url}{others}", f"--initial-advertise-peer-urls={url}", "--mark-compacted")
     assert restore(snapshot, tmp_path / "data", "--bump-revision=clock", *flags) == FAILED

@@ -36,7 +36,7 @@ def test_restore_with_a_new_initial_cluster_token_changes_the_member_id_and_the_
     require_tool("etcdctl")
     run_on_free_ports(START_WITH_KEY + commands(PAGE, "Save a snapshot"), tmp_path)
     restore = commands(PAGE, "Recover from quorum loss")
-    started = int(time.time()) * 1_000_000
+    started = int(time.time()) * 10_000
     saved = run(f"{restore}pyetcd snapshot save --data-dir a.etcd restored.db", tmp_path)
     assert started <= int(re.findall(r"\(revision (\d+)\)", saved)[0]) < 2**53
     members = re.search(r"--initial-cluster (\S+)", restore)

@@ -127,8 +127,8 @@ def _add_restore(group: CommandParser) -> None:
         default=0,
         metavar="N|clock",
         help="Increase the restored revision by N, so that clients do not see the revision go backward (default: no "
-        "increase). 'clock' sets the revision to the Unix time in microseconds, so that a later restore has a higher "
-        "revision. Requires --mark-compacted.",
+        "increase). 'clock' sets the revision to the Unix time multiplied by 10000, so that a later restore has a "
+        "higher revision. Requires --mark-compacted.",
     )
     parser.add_argument(
         "--mark-compacted",

@@ -1,8 +1,8 @@
 """Computes the revision bump for ``--bump-revision clock``.
 
-The restored revision is the Unix time in microseconds. No cluster creates a million revisions per second, so the clock
-stays ahead of every cluster that was restored in this way. The time replaces the revision instead of being added to it.
-Repeated restores therefore stay below 2**53, the limit of exact integers in JavaScript and Prometheus, until 2255.
+The restored revision is the Unix time multiplied by 10,000, so the clock stays ahead of a cluster that averages fewer
+revisions per second. The time replaces the revision instead of being added to it. Until 2286, repeated restores
+therefore keep to 14 digits, beyond which Lua 5.1 and lua-cjson round a number when they format it.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ def clock_bump(revision: int, highest: int) -> int:
 
     Raises ClockBehind unless that time is above ``highest``, the cluster's highest known revision.
     """
-    now = time_ns() // 1000
+    now = time_ns() // 100_000
     if now <= highest:
         raise ClockBehind(revision, highest, now)
     return now - revision
