@@ -12,6 +12,9 @@ from tests.simulation.activities import format_overlaps, missing_pairs
 from tests.simulation.members import Members
 from tests.simulation.seeds import first_failure
 from tests.simulation.swarm import corrupt_wal_script, swarm_script
+from tests.upstream_tools import require_raft_extension
+
+require_raft_extension()
 
 
 @pytest.mark.parametrize("seeds", [range(1, 13), pytest.param(range(13, 51), marks=pytest.mark.release)], ids=str)
