@@ -24,11 +24,11 @@ from tests.upstream_tools import needs_rocksdb
 
 
 def put(etcd: Etcd, key: str, value: str) -> int:
-    return etcd.client().put(key, value)
+    return etcd.client(timeout=120).put(key, value)
 
 
 def get(etcd: Etcd, key: str) -> str | None:
-    item = etcd.client().get(key)
+    item = etcd.client(timeout=120).get(key)
     return item and item.text
 
 
