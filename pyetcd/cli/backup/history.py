@@ -98,8 +98,8 @@ def _with_suggestions(deletions: Iterator[KeyChange], archive: Archive) -> Itera
         timeline, last_seen = batch[0].timeline, [(each.kv.key, each.revision - 1) for each in batch]
         try:
             revisions = DeletionStarts(archive, key_rows, timeline).revisions_before(last_seen)
-        except CorruptArchive as error:  # The file can be outside the requested time range.
-            print(f"Warning: the suggested revisions ignore Kubernetes finalizers, because {error}.", file=sys.stderr)
+        except (CorruptArchive, PermissionError) as error:  # The file can be outside the requested time range.
+            print(f"Warning: the suggested revisions ignore Kubernetes finalizers: {error}.", file=sys.stderr)
             revisions = [revision for _, revision in last_seen]
         option = f" --timeline {timeline}" if archive.catalog.newest_timeline > 1 else ""
         for each, revision in zip(batch, revisions, strict=True):

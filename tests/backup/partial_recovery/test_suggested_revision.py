@@ -107,6 +107,13 @@ def test_corrupt_snapshot_before_the_time_range_causes_only_a_warning(archive, c
     assert "--revision 3" in output.out and "ignore Kubernetes finalizers" in output.err
 
 
+def test_snapshot_without_read_permission_causes_only_a_warning(archive, capsys, monkeypatch):
+    record(archive, [(KEY, LIVE), (KEY, None)])
+    # File modes do not restrict root.
+    monkeypatch.setattr("pyetcd.cli.backup.history.DeletionStarts.revisions_before", Mock(side_effect=PermissionError))
+    assert suggestions(archive, capsys) == [3]
+
+
 @pytest.mark.parametrize("encode", [bytes, compressed])
 def test_deletion_of_an_encrypted_object_is_found_with_its_encryption_key(archive, encode):
     prefix, secret, nonce = b"k8s:enc:aesgcm:v1:a:", bytes(32), bytes(12)
