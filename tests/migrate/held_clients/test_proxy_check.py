@@ -9,9 +9,11 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
 from itertools import product
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
+from deploy import etcd_proxy
 from pyetcd.launch.certificates import Authority
 from pyetcd.launch.ports import free_port
 from tests.clusters.cluster import eventually
@@ -175,3 +177,13 @@ def test_check_of_two_large_clusters_accepts_every_member_but_not_the_proxy_itse
     with HoldingProxy(server.endpoint, tmp_path) as proxy:
         assert [each["problem"] for each in proxy.check(",".join(urls))["members"].values()] == [""] * 17
         assert "own address" in problem(proxy, proxy.endpoint)
+
+
+@pytest.mark.parametrize(("error", "is_dropped"), [(TimeoutError, True), (None, False)])
+def test_member_is_dropped_directly_after_a_route_only_if_it_accepts_no_connection(monkeypatch, error, is_dropped):
+    monitor = etcd_proxy.HealthMonitor(None, [etcd_proxy.parse_address("127.0.0.1:1")], Mock(is_set=lambda: True))
+    monkeypatch.setattr(etcd_proxy, "server_states", lambda: {0: ("127.0.0.1", True)})
+    monkeypatch.setattr(socket, "create_connection", Mock(side_effect=error))
+    monitor._command = Mock()
+    monitor._monitor(0)
+    assert monitor._command.called == is_dropped
