@@ -5,12 +5,13 @@ The process may be running, may be restarting, or may have been killed.
 
 from __future__ import annotations
 
+import fcntl
 import os
 import shlex
 import sys
 import time
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
@@ -140,11 +141,23 @@ def primary_side(data_dir: Path) -> StateFile:
     return TargetStateFile(state_file) if state_file.state in PRIMARY_STATES else state_file
 
 
+@contextmanager
+def takeover_lock(data_dir: Path) -> Iterator[None]:
+    """Let ``recover_after_exit`` and a restarted migration take turns, so that the restart finds the directory free."""
+    with ExitStack() as stack:
+        with suppress(OSError):  # A new migration has no state yet. The data directory's own lock ensures safety.
+            descriptor = os.open(data_dir / STATE_DIR, os.O_RDONLY)
+            stack.callback(os.close, descriptor)
+            fcntl.flock(descriptor, fcntl.LOCK_EX)
+        yield
+
+
 def recover_after_exit(data_dir: Path) -> None:
     """Release the held clients of a migration process that has just died, unless a new process has taken over."""
     if StateFile(data_dir).get("pending_route"):
         poll(lambda: not _is_running(data_dir), EXIT_SECONDS, PAUSE_SECONDS)
-        remove_leftover_fence(data_dir)
+        with takeover_lock(data_dir):
+            remove_leftover_fence(data_dir)
 
 
 def remove_leftover_fence(data_dir: Path) -> None:

@@ -14,7 +14,7 @@ from pathlib import Path
 from threading import Thread
 
 from pyetcd.cli.migrate.config import lock_data_dir
-from pyetcd.cli.migrate.find_migration import command_for, primary_side, remove_leftover_fence
+from pyetcd.cli.migrate.find_migration import command_for, primary_side, remove_leftover_fence, takeover_lock
 from pyetcd.cli.migrate.terminal_output import LOG_FILE, RESUME, LogFile, indented, print_paragraphs
 from pyetcd.migrate.errors import MigrateError
 from pyetcd.migrate.fencing.unblock_source_after_crash import leftover_fence_message
@@ -42,9 +42,10 @@ def plan_or_start(args: argparse.Namespace, server_flags: Sequence[str]) -> int:
     options = _options(args, server_flags)
     if args.verb == "plan":
         return _plan(args, options)
-    if StateFile(options.data_dir).get("pending_route"):  # Held clients must not wait for the other cluster.
-        remove_leftover_fence(options.data_dir)
-    lock_data_dir(str(options.data_dir), MOVE_KINDS)  # The directory stays locked until the process exits.
+    with takeover_lock(options.data_dir):
+        if StateFile(options.data_dir).get("pending_route"):  # Held clients must not wait for the other cluster.
+            remove_leftover_fence(options.data_dir)
+        lock_data_dir(str(options.data_dir), MOVE_KINDS)  # The directory stays locked until the process exits.
     sys.setswitchinterval(0.0005)  # The thread that reads ahead needs the interpreter several times for each page.
     status = MoveCommand(options, as_json=args.json).run()
     sys.stdout.flush()

@@ -22,6 +22,7 @@ from pyetcd.cli.hide_secrets_from_ps import reexecute
 from pyetcd.cli.migrate import terminal_output
 from pyetcd.cli.migrate.choose_ports_and_data_dir import MemberSettings, choose_settings, reserve_ports
 from pyetcd.cli.migrate.config import config_file, listen_urls, lock_data_dir, member_config, tls_flags, without_ports
+from pyetcd.cli.migrate.find_migration import takeover_lock
 from pyetcd.cli.migrate.run_new_member import FinalTask, serve_mirror
 from pyetcd.cli.shutdown_signals import exit_on_next_signal, terminate_after_close
 from pyetcd.cli.startup_error import report_fatal_exit
@@ -107,7 +108,8 @@ class StartCommand:
         self._options = _options(args, choices, config)
         self._began = time.monotonic()
         self._is_new_directory = not os.path.lexists(choices.data_dir)
-        self._lock_fd = lock_data_dir(choices.data_dir, MIGRATE_KINDS)
+        with takeover_lock(Path(choices.data_dir)):
+            self._lock_fd = lock_data_dir(choices.data_dir, MIGRATE_KINDS)
         self._state_file = StateFile(Path(choices.data_dir))
         self._migration = Migration(self._options, self._state_file, MirrorBuilder(config), log)
         self._copy_once = FinalTask(self._verify)
