@@ -23,7 +23,7 @@ PAGE = "guides/disaster-recovery.md"
 
 def test_restored_snapshot_has_the_keys_and_a_bumped_revision(tmp_path: Path) -> None:
     require_tool("etcdctl")
-    started = time.time_ns() // 1000
+    started = time.time_ns() // 100_000
     script = START_WITH_KEY + commands(PAGE, "Save a snapshot") + commands(PAGE, "Restore a snapshot")
     assert "\nconsistent\ngreeting\n" in run_on_free_ports(script, tmp_path)
     with EtcdProcess(PYETCD, flags=[f"--data-dir={tmp_path / 'restored.etcd'}"]) as bumped:
