@@ -125,6 +125,14 @@ def test_member_stays_in_use_if_its_first_handshake_after_a_route_is_slow(tmp_pa
             assert "is DOWN" not in proxy.log_text(proxy.log_start)
 
 
+def test_only_member_gets_more_time_for_the_handshake_of_a_health_check(server, tmp_path):
+    with HoldingProxy(server.endpoint, tmp_path) as proxy:
+        (configuration,) = tmp_path.rglob("haproxy.cfg")
+        assert "inter 10s" in configuration.read_text()
+        proxy.route(f"{server.endpoint},127.0.0.1:{free_port()}")
+        assert "inter 10s" not in configuration.read_text()
+
+
 def test_ticket_holds_only_until_the_next_route_or_restart(server, tmp_path):
     with HoldingProxy(server.endpoint, tmp_path) as proxy:
         for event in (lambda: proxy.route(server.endpoint), proxy.restart):
