@@ -64,7 +64,7 @@ class AbandonedWrites:
         """Record a write before it is sent, and return its checksum."""
         puts = [(each.request_put.key, each.request_put.value) for each in operations if is_put(each)]
         checksum = _checksum(puts, map(operation_key, operations))
-        line = f'[{json.dumps(recipient.url)}, {recipient.member}, "{checksum}"]\n'
+        line = f"{json.dumps([*recipient, checksum])}\n"
         with self._lock, suppress(OSError):
             if self._descriptor is None:
                 self._descriptor = os.open(self._in_flight, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o600)
