@@ -126,6 +126,8 @@ class Replacement:
         if action is Action.ADD:
             self._membership.add_learner(view, pair.joins.peer_urls)
         elif action in (Action.START, Action.RESTART):
+            if not any(each.version for each in view.members):
+                return "no member reports its status"  # The command line would lack the quota and the emulated version.
             (self._start if action is Action.START else self._restart)(view, pair)
             return f"{pair.joins.name} has not {action.value}ed yet"
         elif action is Action.CATCH_UP:
