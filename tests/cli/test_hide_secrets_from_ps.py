@@ -16,7 +16,6 @@ from tests.servers import Server, command_under_test
 SECRET = "geheim"
 
 
-@pytest.mark.skipif("PYETCD_UNDER_TEST" in os.environ, reason="upstream etcd does not redact its command line")
 @pytest.mark.parametrize(
     ("flags", "shown"),
     [
