@@ -148,8 +148,9 @@ def memory(folder):
 
 
 def sustained(folder, seconds=120):
+    planned = lockstep_rate(folder / "rate", 30, puts) / 2
     with clusters(folder, 30) as (source, leader, front), Move(source, front, folder / "move") as move:
-        with writing(source, 200) as counts:
+        with writing(source, planned) as counts:
             began, lags = time.monotonic(), []
             while time.monotonic() < began + seconds:
                 time.sleep(1)
@@ -157,7 +158,7 @@ def sustained(folder, seconds=120):
             rate = sum(counts) / (time.monotonic() - began)
             move.send("verify")
             cutover = move.send("cutover")
-        with writing(leader, 200):
+        with writing(leader, planned):
             time.sleep(5)
             rollback = move.send("rollback")
         assert cutover["lockstep"] and rollback["lockstep"] and move.send("verify")["hash"]["equal"], move.log_text(0)
