@@ -100,9 +100,10 @@ class UpstreamCluster(Cluster):
 
     def __init__(self, folder: Path, *flags: str, program: str = "etcd") -> None:
         self.members = three_member_cluster(require_tool(program), folder, election_ms=ELECTION_MS)
-        for member in self.members:
-            member.flags += (LOW_BCRYPT_COST, *flags)
         super().__init__([member.endpoint for member in self.members])
+        for member, proxy in zip(self.members, self.proxies, strict=True):
+            # The migration fails over to advertised URLs, so a member's own address would let it bypass the faults.
+            member.flags += (f"--advertise-client-urls=http://{proxy.endpoint}", LOW_BCRYPT_COST, *flags)
 
     def start(self, snapshot: Path | None = None) -> None:
         for member in self.members if snapshot else ():

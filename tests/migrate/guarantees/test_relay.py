@@ -8,6 +8,8 @@ from contextlib import closing
 
 import pytest
 
+from pyetcd.pb import rpc_pb2 as rpc
+from tests.migrate.guarantees.clusters import UpstreamCluster
 from tests.migrate.guarantees.relay import Relay
 from tests.migrate.guarantees.session import PATIENCE_SECONDS, eventually
 
@@ -33,3 +35,12 @@ def test_held_request_arrives_without_its_cancellation_whether_or_not_the_sender
         relay.reopen()
         server.settimeout(PATIENCE_SECONDS)
         assert b"".join(iter(lambda: server.recv(100), b"")) == b"late request"
+
+
+@pytest.mark.all
+def test_upstream_members_advertise_only_their_relays(tmp_path):
+    with closing(UpstreamCluster(tmp_path)) as cluster:
+        cluster.start()
+        request = rpc.MemberListRequest(linearizable=True)
+        members = cluster.root.call("Cluster/MemberList", request, rpc.MemberListResponse).members
+        assert {url for member in members for url in member.clientURLs} == set(cluster.urls.split(","))
