@@ -29,8 +29,7 @@ first build takes about half an hour on one core, and is cached in `~/.cache/pye
 - `storage` runs the tests of k8s.io/apiserver for its etcd3 store, watch cache and storage factory. Only the file that
   starts their server is replaced (`compat/kubernetes/go/testserver`).
 
-CPU times are the most reliable measurements, because elapsed times also depend on other load on the machine. For
-example, a restart after `kill -9` must wait for a free core to get 0.4 s of CPU time (less than 0.1 s for etcd).
+CPU times are the most reliable measurements, because elapsed times also depend on other load on the machine.
 """
 
 
