@@ -82,9 +82,10 @@ def git(*arguments: str) -> bytes:
     return subprocess.run(["git", *arguments], capture_output=True).stdout if shutil.which("git") else b""
 
 
-def clean_commit() -> str:
+def clean_commit(*status_options: str) -> str:
     """Return the current commit, or "" if the working tree has changes or is not a Git clone."""
-    return "" if git("status", "--porcelain") else git("rev-parse", "--verify", "HEAD").decode().strip()
+    changes = git("status", "--porcelain", *status_options)
+    return "" if changes else git("rev-parse", "--verify", "HEAD").decode().strip()
 
 
 def tracked_state() -> bytes:
@@ -151,14 +152,16 @@ def main() -> int:
         parser.error(f"--seed must be at least 1, got {options.seed}")
 
     selected, commit = options.stages or list(STAGES), clean_commit()
+    # An untracked file could make a stage pass, but it must not hide a failure.
+    saved_under = {PASSED: commit, FAILED: clean_commit("--untracked-files=no")}
     RESULTS.mkdir(parents=True, exist_ok=True)
     earlier = {name: saved_results(name, commit) for name in STAGES}
     results, source = dict.fromkeys(selected, Result()), tracked_state()
     try:
         for name in results:
             results[name] = run_stage(name, options.seed)
-            if commit and results[name].outcome != NOT_RUN:
-                save_result(name, commit, results[name])
+            if tested := saved_under.get(results[name].outcome):
+                save_result(name, tested, results[name])
             if tracked_state() != source:
                 break  # The remaining stages would test other code than the table names.
     except KeyboardInterrupt:

@@ -69,6 +69,13 @@ def test_failed_seed_keeps_its_row_and_its_log_after_another_seed_passes(check, 
     assert "DUEL_SEED=1300" in log.read_text()
 
 
+def test_run_with_an_untracked_file_keeps_its_failures_but_not_its_passes(check, tmp_path):
+    (tmp_path / "output.log").touch()
+    assert check("--seed=13", "duel", "mixed") == (1, {"duel": "failed", "mixed": "passed"})
+    (tmp_path / "output.log").unlink()
+    assert check("duel") == (0, {"duel": "failed, passed"})
+
+
 @pytest.mark.parametrize("uncommitted", ["", "an earlier edit"])
 def test_stage_that_changes_a_tracked_file_fails_and_ends_the_check(check, tmp_path, uncommitted):
     (tmp_path / "page.md").write_text(uncommitted)
