@@ -11,7 +11,8 @@ from pyetcd.launch.etcd_process import PYETCD
 from pyetcd.launch.ports import free_port
 from pyetcd.launch.program import Program
 from pyetcd.traffic_recording.reader import Recording
-from pyetcd.traffic_recording.records import UnaryCall
+from pyetcd.traffic_recording.records import Revision, UnaryCall
+from tests.migrate.workload import until
 
 
 class RecordingProxy(Program):
@@ -36,6 +37,15 @@ class RecordingProxy(Program):
     def decoder(self) -> psutil.Process:
         (child,) = psutil.Process(self.pid).children()
         return child
+
+    def recorded_revision(self) -> int:
+        """Return the newest revision in the recording. A compaction of a later revision can end the recording early."""
+        recording = Recording(self.directory)
+        revisions = (each.revision for each in recording.changes() if isinstance(each, Revision))
+        return max(revisions, default=recording.manifest.revision)
+
+    def wait_until_recorded(self, revision: int) -> None:
+        assert until(lambda: self.recorded_revision() >= revision), self.log_text()
 
     def calls(self, method: str = "", key: bytes = b"") -> list[UnaryCall]:
         """Return the recorded unary requests whose path ends with ``method``."""

@@ -31,7 +31,7 @@ SECRET = b"very-private-value"
 HOSTILE = "<script>[bold]agent"
 
 
-def shop_traffic(client: RawClient, direct: RawClient, old_lease: int) -> None:
+def shop_traffic(client: RawClient, direct: RawClient, old_lease: int, proxy: RecordingProxy) -> None:
     """Send most kinds of request. ``direct`` bypasses the proxy."""
     stream = client.watch()
     stream.create(**SHOP, prev_kv=True)
@@ -54,6 +54,7 @@ def shop_traffic(client: RawClient, direct: RawClient, old_lease: int) -> None:
     client("KV.DeleteRange", key=b"/shop/large", prev_kv=True)
     last = client("KV.Put", key=b"/shop/last").header.revision
     stream.receive_through(last)
+    proxy.wait_until_recorded(last)
     client("KV.Compact", revision=last - 1)
     assert "compacted" in client.error("KV.Range", key=b"/shop/last", revision=last - 2)
     client("KV.RangeStream", **SHOP)
@@ -68,7 +69,7 @@ def shop(tmp_path_factory: pytest.TempPathFactory) -> Path:
         for batch in range(2):
             direct("KV.Txn", success=[{"request_put": {"key": b"/old/%d/%d" % (batch, n)}} for n in range(100)])
         with RecordingProxy(folder, [source.endpoint]) as proxy, closing(RawClient(proxy.endpoint, HOSTILE)) as client:
-            shop_traffic(client, direct, lease)
+            shop_traffic(client, direct, lease, proxy)
             assert proxy.stop() == 0
     return proxy.directory
 

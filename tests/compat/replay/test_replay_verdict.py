@@ -114,6 +114,7 @@ def test_compaction_after_an_event_for_many_watchers_of_one_stream_is_not_a_diff
         client("KV.Put", key=b"k")
         assert all(stream.receive().events for _ in watchers)
         revisions = [client("KV.Put", key=b"other").header.revision for _ in range(3)]
+        proxy.wait_until_recorded(revisions[-1])
         client("KV.Compact", revision=revisions[-1])
         assert proxy.stop() == 0
     assert differing_fields(replay(proxy.directory, f"--server={UPSTREAM_ETCD[0]}")[1]) == set()

@@ -23,8 +23,9 @@ ALL_KEYS = {"key": b"/race/", "range_end": b"/race0"}
 class Racer:
     """A client that sends random requests. All racers share the list ``leases``."""
 
-    def __init__(self, endpoint: str, seed: str, leases: list[int]) -> None:
+    def __init__(self, endpoint: str, seed: str, leases: list[int], proxy: RecordingProxy) -> None:
         self.etcd, self.random, self.leases = RawClient(endpoint, "racer"), random.Random(seed), leases
+        self.proxy = proxy
         self.revision = 1
         self._open_watch()
         self.actions: dict[Callable[[], Any], int] = {
@@ -76,7 +77,8 @@ class Racer:
         return self.etcd("KV.Range", **ALL_KEYS, revision=revision, serializable=self.random.random() < 0.3)
 
     def compact(self) -> Any:
-        return self.etcd("KV.Compact", revision=self.past(), physical=self.random.random() < 0.5)
+        """Compact only recorded revisions, because the recorder's watch may have to resume on another member."""
+        return self.etcd("KV.Compact", revision=self.proxy.recorded_revision(), physical=self.random.random() < 0.5)
 
     def grant(self) -> None:
         self.leases.append(self.etcd("Lease.LeaseGrant", TTL=2).ID)
@@ -132,7 +134,9 @@ def record(folder: Path, seed: int = 0, actions: int = 600) -> Path:
         members = [url.removeprefix("http://") for url in store.urls]
         proxy = stack.enter_context(RecordingProxy(folder, members))
         endpoints, leases = [members[0], *list(proxy.routes) * CLIENTS], [1]
-        racers = [stack.enter_context(closing(Racer(endpoints[n], f"{seed}/{n}", leases))) for n in range(CLIENTS)]
+        racers = [
+            stack.enter_context(closing(Racer(endpoints[n], f"{seed}/{n}", leases, proxy))) for n in range(CLIENTS)
+        ]
         with ThreadPoolExecutor(CLIENTS) as pool:
             list(pool.map(lambda racer: racer.run(actions // 3), racers))
             during_failure = pool.map(lambda racer: racer.run(actions // 3), racers)
