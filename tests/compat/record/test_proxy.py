@@ -66,6 +66,7 @@ def test_recording_includes_proxied_requests_and_changes_that_bypass_the_proxy(
             garbage.recv(1)
         direct.revoke(7)
         direct.grant(600, 8)
+        proxy.wait_until_recorded(4)
         direct.compact(4)
         assert proxy.stop() == 0
     assert "is complete" in proxy.log_text() and "Traceback" not in proxy.log_text()
@@ -207,6 +208,32 @@ def test_proxy_continues_recording_after_the_member_restarts(etcd: EtcdProcess, 
         revision = Client(proxy.endpoint).put(b"k", b"v")
         assert proxy.stop() == 0
     assert [each.revision for each in Recording(proxy.directory).changes() if isinstance(each, Revision)] == [revision]
+
+
+@pytest.mark.parametrize("is_recorded", [True, False])
+def test_compaction_during_a_reconnect_ends_the_recording_only_if_its_revision_was_not_recorded(
+    etcd, tmp_path, is_recorded
+):
+    with RecordingProxy(tmp_path, [etcd.url]) as proxy:
+        client = Client(proxy.endpoint)
+        client.put(b"k", b"v")
+        recorded = client.txn({}, deletes=[b"k"])
+        proxy.wait_until_recorded(recorded)
+        proxy.decoder.suspend()
+        etcd.kill()
+        etcd.start()
+        direct = Client(etcd.endpoint)
+        direct.put(b"k", b"overwritten")
+        last = direct.put(b"k", b"last")
+        direct.compact(recorded if is_recorded else last)
+        proxy.decoder.resume()
+        if is_recorded:
+            proxy.wait_until_recorded(last)
+        else:
+            assert until(lambda: f"the cluster compacted revision {recorded}" in proxy.log_text())
+        assert etcdctl(proxy.endpoint, "--command-timeout=60s", "get", "k").stdout == "k\nlast\n"
+        assert proxy.stop() == (0 if is_recorded else 1)
+    assert list(Recording(proxy.directory).changes())[-1].complete == is_recorded
 
 
 def test_proxy_applies_backpressure_to_the_client_when_the_member_stops_reading(
