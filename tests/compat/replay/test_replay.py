@@ -285,8 +285,8 @@ def test_replay_reports_an_error_if_the_recording_is_empty(tmp_path: Path) -> No
 def test_replay_finds_no_differences_for_concurrent_clients_during_a_leader_change(
     tmp_path: Path,
 ) -> None:
-    recording = racing.record(tmp_path, actions=240)
+    recording = racing.record(tmp_path, actions=240, prev_kv=False)
     for server in ([], [f"--server={require_tool('etcd')}"]):
         status, report = replay(recording, *server)
-        assert (status, report["differences"]) == (0, [])
+        assert (status, report["differences"]) == (0, []), f"{server}: {report['differences']} {report['problems']}"
         assert report["same"] > report["requests"] / 2 and report["rebuilt_revisions"] > 0

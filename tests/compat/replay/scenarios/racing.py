@@ -23,10 +23,12 @@ ALL_KEYS = {"key": b"/race/", "range_end": b"/race0"}
 class Racer:
     """A client that sends random requests. All racers share the list ``leases``."""
 
-    def __init__(self, endpoint: str, seed: str, leases: list[int], proxy: RecordingProxy) -> None:
+    def __init__(self, endpoint: str, seed: str, leases: list[int], proxy: RecordingProxy, prev_kv: bool) -> None:
         self.etcd, self.random, self.leases = RawClient(endpoint, "racer"), random.Random(seed), leases
-        self.proxy = proxy
+        self.proxy, self.prev_kv = proxy, prev_kv
         self.revision = 1
+        self.initial_watch = self.etcd.watch()
+        self.initial_watch.create(**ALL_KEYS, prev_kv=True)
         self._open_watch()
         self.actions: dict[Callable[[], Any], int] = {
             self.put: 20, self.swap: 15, self.delete: 6, self.read: 18, self.compact: 1, self.grant: 4, self.revoke: 2,
@@ -110,7 +112,7 @@ class Racer:
         if self.watch.call.status is not None:
             self._open_watch()
         start = self.random.choice([0, self.past()])
-        self.watch.send(create_request={**ALL_KEYS, "prev_kv": True, "start_revision": start})
+        self.watch.send(create_request={**ALL_KEYS, "prev_kv": self.prev_kv, "start_revision": start})
         self.created += 1
 
     def cancel_watcher(self) -> None:
@@ -125,8 +127,12 @@ class Racer:
         self.watch, self.created, self.canceled = self.etcd.watch(), 0, 0
 
 
-def record(folder: Path, seed: int = 0, actions: int = 600) -> Path:
-    """Record ``actions`` actions of each client, and return the recording. The first client bypasses the proxy."""
+def record(folder: Path, seed: int = 0, actions: int = 600, prev_kv: bool = True) -> Path:
+    """Record ``actions`` actions of each client, and return the recording. The first client bypasses the proxy.
+
+    If ``prev_kv`` is false, only the watchers that are created before the first write request previous values. That
+    avoids a race in etcd (docs/concepts/how-replay-works.md#watches).
+    """
     with ExitStack() as stack:
         store = EtcdBackend(str(require_tool("etcd")), folder, members=3)
         stack.callback(store.stop)
@@ -135,7 +141,8 @@ def record(folder: Path, seed: int = 0, actions: int = 600) -> Path:
         proxy = stack.enter_context(RecordingProxy(folder, members))
         endpoints, leases = [members[0], *list(proxy.routes) * CLIENTS], [1]
         racers = [
-            stack.enter_context(closing(Racer(endpoints[n], f"{seed}/{n}", leases, proxy))) for n in range(CLIENTS)
+            stack.enter_context(closing(Racer(endpoints[n], f"{seed}/{n}", leases, proxy, prev_kv)))
+            for n in range(CLIENTS)
         ]
         with ThreadPoolExecutor(CLIENTS) as pool:
             list(pool.map(lambda racer: racer.run(actions // 3), racers))
