@@ -14,7 +14,7 @@ from urllib.parse import unquote, urlsplit
 DISTRIBUTION = "pyetcd-server"
 ROOT = Path(__file__).resolve().parent.parent
 NEWEST_ROCKSDB_PYTHON = (3, 14)
-"""The newest Python for which rocksdict has wheels. pyproject.toml and tools/environment.sh have the same limit."""
+"""The newest Python for which rocksdict has wheels. pyproject.toml and two scripts in tools/ have the same limit."""
 HAS_ROCKSDB = find_spec("rocksdict") is not None
 
 
@@ -31,7 +31,7 @@ def require_rocksdb() -> None:
     if sys.version_info[:2] <= NEWEST_ROCKSDB_PYTHON:
         advice += f". To keep this environment, run `{install_command()} rocksdict` instead"
     elif _is_clone():
-        advice += f". In the clone, you can also run `make serve PYTHON=python{newest}`"
+        advice += ". In the clone, you can also delete .venv and run `make serve`"
     raise RocksDBMissing(
         "a data directory requires RocksDB, but the rocksdict package is not installed for Python "
         f"{sys.version_info[0]}.{sys.version_info[1]}. {advice}. For an in-memory server, run "

@@ -1,6 +1,7 @@
 #!/bin/sh
 # Create the virtual environment that `make` installs into, or check that the existing environment is usable.
 # If PYTHON is not the interpreter of the existing environment, the environment is created again.
+# Without PYTHON, the environment gets a Python that the server supports, which is downloaded if necessary.
 # usage: environment.sh DIRECTORY [PYTHON]
 set -eu
 directory=$1
@@ -8,35 +9,58 @@ shift
 
 is_new_enough() { "$@" -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null; }
 supports_rocksdb() { "$@" -c 'import sys; sys.exit(not (3, 11) <= sys.version_info[:2] <= (3, 14))' 2>/dev/null; }
+runs_downloader() { "$@" -c 'import sys; sys.exit(sys.version_info < (3, 8))' 2>/dev/null; }
 identity() { "$@" -c 'import os, sys; print(sys.version, os.path.realpath(sys.base_prefix))' 2>/dev/null; }
 fail() { echo "pyetcd requires Python 3.11 or newer, but $1" >&2; exit 1; }
 
 # python3 can be too old, or too new for rocksdict, even if a suitable version is also installed.
-best_python() {
-  for each in python3 python3.13 python3.12 python3.11 python3.14; do
+installed_python() {
+  for each in python3 python3.13 python3.12 python3.11 python3.14 python; do
     supports_rocksdb "$each" && echo "$each" && return
   done
-  uv python find --system '>=3.11,<3.15' 2>/dev/null && return
-  if is_new_enough python3.15; then echo python3.15; else echo python3; fi
+  uv python find --system '>=3.11,<3.15' 2>/dev/null
+}
+
+# Sets $python. A downloaded Python is stored in the environment, so that deleting the environment removes it.
+find_or_download_python() {
+  python=$(installed_python) && return
+  python=$directory/conda-python/bin/python3
+  for each in python3 python python3.15; do
+    if runs_downloader "$each"; then
+      "$each" "${0%environment.sh}download_python.py" "$directory/conda-python"
+      return
+    fi
+  done
+  fail "python3 is missing, or too old to download a newer version. Install Python 3.11 to 3.14, or pass its path, for example: make serve PYTHON=/usr/local/bin/python3.13"
 }
 
 require() {
   is_new_enough "$@" || fail "$* is older or missing. Install a newer Python, or pass its path, for example: make serve PYTHON=/usr/local/bin/python3.13"
 }
 
-if [ ! -e "$directory/pyvenv.cfg" ]; then
-  [ $# != 0 ] || set -- "$(best_python)"
+selected=$directory/.python-was-selected
+if [ $# != 0 ]; then
   require "$@"
-  echo "Creating a virtual environment in $directory"
-  "$@" -m venv --without-pip "$directory"
-elif [ $# != 0 ]; then
-  require "$@"
-  if [ "$(identity "$@")" != "$(identity "$directory/bin/python")" ]; then
+  if [ ! -e "$directory/pyvenv.cfg" ]; then
+    echo "Creating a virtual environment in $directory"
+    "$@" -m venv --without-pip "$directory"
+  elif [ "$(identity "$@")" != "$(identity "$directory/bin/python")" ]; then
     echo "Replacing the virtual environment in $directory, because it does not use $*"
     "$@" -m venv --clear --without-pip "$directory"
   fi
+  : >"$selected"
+elif [ ! -e "$directory/pyvenv.cfg" ]; then
+  find_or_download_python
+  echo "Creating a virtual environment in $directory"
+  "$python" -m venv --without-pip "$directory"
+elif [ ! -e "$selected" ] && is_new_enough "$directory/bin/python" && ! supports_rocksdb "$directory/bin/python"; then
+  find_or_download_python
+  echo "Switching the virtual environment in $directory to $python, because the server needs Python 3.11 to 3.14"
+  # Each Python version has its own directory of packages, so the user's packages are not deleted.
+  rm -f "$directory"/bin/python "$directory"/bin/python3 "$directory"/bin/python3.* "$directory"/bin/pip
+  "$python" -m venv --without-pip "$directory"
 fi
-is_new_enough "$directory/bin/python" || fail "the Python in $directory is older or missing. Run 'make clean' to delete that environment"
+is_new_enough "$directory/bin/python" || fail "the Python in $directory is older or missing. Delete that directory, and try again. 'make clean' deletes .venv"
 
 # An environment that uv created may not have pip either.
 [ -e "$directory/bin/pip" ] || "$directory/bin/python" -m ensurepip --default-pip >/dev/null 2>&1 || {

@@ -1,12 +1,9 @@
 """``pyetcd tools install`` with a channel of small packages on a loopback web server."""
 
-import hashlib
-import io
 import json
 import os
 import subprocess
 import sys
-import tarfile
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
@@ -17,19 +14,12 @@ import pytest
 from pyetcd.cli.main import main
 from pyetcd.launch.tools import PACKAGES, find_tool, tools_directory
 from pyetcd.testing import KubeAPIServer, NotReady
+from tests import conda_channel
 
 
 def write_package(folder, name, version, output):
-    index = {"name": name, "version": version, "build": "0", "build_number": 0, "subdir": "noarch", "depends": []}
-    files = {f"bin/{each}": f"#!/bin/sh\necho {output}\n" for each in PACKAGES if PACKAGES[each] == name}
-    files |= {"info/files": "\n".join(files), "info/index.json": json.dumps(index)}
-    path = folder / f"{name}-{version}-0.tar.bz2"
-    with tarfile.open(path, "w:bz2") as archive:
-        for file, text in files.items():
-            entry = tarfile.TarInfo(file)
-            entry.size, entry.mode = len(text), 0o755
-            archive.addfile(entry, io.BytesIO(text.encode()))
-    return path.name, index | {"sha256": hashlib.sha256(path.read_bytes()).hexdigest()}
+    scripts = {f"bin/{each}": f"echo {output}" for each in PACKAGES if PACKAGES[each] == name}
+    return conda_channel.write_package(folder, name, version, scripts)
 
 
 @pytest.fixture(autouse=True)

@@ -28,6 +28,7 @@ def write_programs(directory: Path, programs: dict[str, str]) -> str:
 
 
 def make_environment(directory: Path, programs: dict[str, str], *python: str) -> subprocess.CompletedProcess[str]:
+    programs = {"rm": f'exec {shutil.which("rm")} "$@"', **programs}
     command = ["/bin/sh", f"{ROOT}/tools/environment.sh", ".venv", *python]
     return subprocess.run(
         command, cwd=directory, env={"PATH": write_programs(directory, programs)}, capture_output=True, text=True
@@ -102,17 +103,56 @@ def python_version(minor: int) -> str:
     return f'[ "$1" = -c ] && exec "{sys.executable}" -Sc "{version}; $2"\necho "3.{minor} $*"'
 
 
-@pytest.mark.parametrize(
-    ("others", "chosen"), [({"python3.14": python_version(14)}, "3.14"), ({}, "3.15")], ids=["both", "one"]
-)
-def test_python_without_rocksdict_is_used_only_if_there_is_no_other(others, chosen, tmp_path):
-    assert f"{chosen} -m venv" in make_environment(tmp_path, {"python3": python_version(15), **others}).stdout
+def write_environment(directory, minor):
+    (environment := directory / ".venv").mkdir()
+    (environment / "pyvenv.cfg").touch()
+    Path(write_programs(environment, {"python": python_version(minor), "pip": ""})).rename(environment / "bin")
+    return environment
+
+
+@pytest.mark.parametrize("name", ["python3.14", "python"])
+def test_installed_python_with_rocksdict_is_used_without_a_download(name, tmp_path):
+    output = make_environment(tmp_path, {"python3": python_version(15), name: python_version(14)}).stdout
+    assert "3.14 -m venv" in output and "download_python.py" not in output
+
+
+@pytest.mark.parametrize("minor", [8, 10, 15, 16])
+def test_python_is_downloaded_if_the_only_installed_version_is_unsupported(minor, tmp_path):
+    output = make_environment(tmp_path, {"python3": python_version(minor)}).stdout
+    assert output.startswith(f"3.{minor} {ROOT}/tools/download_python.py .venv/conda-python\n")
+
+
+def test_existing_venv_without_rocksdict_gets_a_supported_python_and_keeps_its_packages(tmp_path):
+    (packages := write_environment(tmp_path, 15) / "lib/python3.15").mkdir(parents=True)
+    output = make_environment(tmp_path, {"python3": python_version(14)}).stdout
+    assert "3.14 -m venv --without-pip .venv" in output and packages.exists()
+
+
+def test_failed_download_leaves_the_existing_venv_unchanged(tmp_path):
+    environment = write_environment(tmp_path, 15)
+    done = make_environment(tmp_path, {"python3": python_version(15) + "; exit 1"})
+    assert done.returncode == 1 and "download_python.py" in done.stdout and (environment / "bin/python").exists()
+
+
+def test_selected_python_without_rocksdict_is_kept_by_later_runs(tmp_path):
+    write_environment(tmp_path, 15)
+    for selection in (["python3"], []):
+        done = make_environment(tmp_path, {"python3": python_version(15), "python3.14": python_version(14)}, *selection)
+        assert (done.returncode, done.stdout) == (0, "")
 
 
 @pytest.mark.parametrize(("minor", "is_replaced"), [(14, True), (15, False), (9, False)])
 def test_existing_venv_is_replaced_only_if_another_supported_python_is_selected(minor, is_replaced, tmp_path):
-    (environment := tmp_path / ".venv").mkdir()
-    (environment / "pyvenv.cfg").touch()
-    Path(write_programs(environment, {"python": python_version(15)})).rename(environment / "bin")
+    write_environment(tmp_path, 15)
     done = make_environment(tmp_path, {"named": python_version(minor)}, "named")
     assert ("-m venv --clear" in done.stdout) == is_replaced
+
+
+@pytest.mark.all
+def test_venv_gets_python_314_from_conda_forge_and_the_second_run_does_nothing(tmp_path):
+    too_new = f'[ "$1" = -c ] || {THIS_PYTHON}\n{python_version(15)}'
+    command = ["/bin/sh", f"{ROOT}/tools/environment.sh", "my env"]
+    variables = os.environ | {"PATH": write_programs(tmp_path, {"python3": too_new})}
+    first, second = (subprocess.check_output(command, cwd=tmp_path, env=variables, text=True) for _ in range(2))
+    assert "Downloading Python 3.14" in first and second == ""
+    assert "(python 3.14)" in subprocess.check_output([tmp_path / "my env/bin/pip", "--version"], text=True)
