@@ -58,8 +58,13 @@ def describe_unknown_command(argument: str) -> str:
     """Return the message for an argument that is neither a flag nor a command."""
     from pyetcd.command_line.parser import did_you_mean
 
-    advice = "; run 'pyetcd' without a command to start the server, or 'pyetcd help' to list the commands"
-    return f'"{argument}" is not a command{did_you_mean(argument, SUB_COMMANDS) or advice}'
+    # "serve" resembles "test-server", but that server keeps no data.
+    names = [name for name in SUB_COMMANDS if name != "test-server" or argument.lower().startswith("t")]
+    advice = (
+        "; run 'pyetcd' without a command to start the server, as in 'pyetcd --data-dir DIR', or 'pyetcd help' to list "
+        "the commands"
+    )
+    return f'"{argument}" is not a command{did_you_mean(argument, names) or advice}'
 
 
 def report_startup_failure(error: Exception) -> None:

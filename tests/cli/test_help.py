@@ -141,6 +141,17 @@ def test_usage_error_ends_with_a_suggestion(
     assert (found, out, err.splitlines()[-1]) == (status, "", message)
 
 
+@pytest.mark.parametrize("line", ["serve", "server", "run-server", "start-server", "serve --data-dir d", "help serve"])
+def test_guess_at_the_server_command_suggests_the_server_that_keeps_its_data(line, capsys):
+    status, _, err = run(line, capsys)
+    assert status and "'pyetcd --data-dir DIR'" in err and "test-server" not in err
+
+
+@pytest.mark.parametrize("line", ["testserver", "test_server", "test-serve", "tst-server"])
+def test_misspelled_test_server_command_suggests_the_test_server(line, capsys):
+    assert run(line, capsys)[2].endswith("did you mean test-server?\n")
+
+
 @pytest.mark.parametrize(
     ("command", "spellings", "attribute", "value"),
     [
