@@ -12,7 +12,9 @@ runs:
           3.11
     - uses: actions/setup-go@v6
       with:
-        go-version-file: peers/go.mod
+        # This action stops Go from downloading a newer toolchain, so the version must satisfy every go.mod.
+        go-version: "1.26"
+        check-latest: true
         cache-dependency-path: peers/**/go.sum
     - name: Install micromamba
       shell: bash
