@@ -25,6 +25,8 @@ jobs:
           fetch-depth: 0  # The upgrade tests run earlier commits.
           persist-credentials: false
       - uses: ./.github/actions/toolchains
+      - name: Allow strace to attach to a running server
+        run: sudo sysctl kernel.yama.ptrace_scope=0
       - run: .ci/run
         env:
           PYETCD_CHROMIUM: google-chrome
