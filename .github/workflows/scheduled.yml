@@ -51,7 +51,12 @@ jobs:
         # Each run has new seeds. A rerun of a job uses the same seeds.
         run: |
           echo "To repeat this job, check out $GITHUB_SHA and run \`make release-check STAGES=$STAGE SEED=$GITHUB_RUN_NUMBER\`." >> "$GITHUB_STEP_SUMMARY"
-          make release-check STAGES="$STAGE" SEED="$GITHUB_RUN_NUMBER"
+          case $STAGE in
+            # These stages simulate power loss on a loop device, which only root can mount.
+            cluster-faults | hunt) as_root=(sudo --preserve-env env "PATH=$PATH" "HOME=$HOME") ;;
+            *) as_root=() ;;
+          esac
+          "${as_root[@]}" make release-check STAGES="$STAGE" SEED="$GITHUB_RUN_NUMBER"
       - uses: actions/upload-artifact@v6
         if: always()
         with:
