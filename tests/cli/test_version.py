@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import subprocess
+import tomllib
 from pathlib import Path
 
 import pytest
@@ -11,6 +12,7 @@ import pytest
 from pyetcd.cli.build_info import COMMIT_FILE, find_commit
 from pyetcd.cli.main import main
 from pyetcd.version import PYETCD_VERSION
+from tests.upstream_tools import ROOT
 
 
 @pytest.fixture
@@ -30,6 +32,10 @@ def test_version_prints_package_version_commit_and_etcd_version(capsys: pytest.C
     assert main(["version"]) == 0
     expected = [f"pyetcd {PYETCD_VERSION}", f"Commit: {find_commit() or 'unknown'}", "Compatible with: etcd 3.7.1"]
     assert capsys.readouterr().out.splitlines()[:3] == expected
+
+
+def test_reported_version_is_the_version_of_the_distribution():
+    assert tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"] == PYETCD_VERSION
 
 
 def test_version_in_a_git_checkout_shows_the_commit_and_marks_uncommitted_changes(clone: tuple[Path, str]) -> None:
