@@ -11,6 +11,7 @@ from pathlib import Path
 
 from pyetcd.launch.ports import free_port
 from tests.doc_pages import blocks
+from tests.migrate.migration_process import RELAXED_LIMITS
 from tests.upstream_tools import TOOLS_DIRECTORY
 
 TIMEOUT = 240
@@ -31,6 +32,11 @@ STOP = "kill $server; wait $server || true\n"
 def commands(page: str, heading: str = "") -> str:
     """Return the ``sh`` blocks of a page, or of one of its sections, as one script."""
     return "".join(blocks(page, "sh", heading))
+
+
+def with_relaxed_limits(subcommand: str, script: str) -> str:
+    """Raise the time limits of a subcommand, because a busy machine can exceed the default limits."""
+    return script.replace(f"migrate {subcommand}", " ".join(("migrate", subcommand, *RELAXED_LIMITS[subcommand])))
 
 
 def url_flags(client_url: str) -> list[str]:

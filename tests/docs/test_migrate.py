@@ -15,18 +15,12 @@ from pyetcd.launch.certificates import Authority
 from pyetcd.launch.etcd_process import EtcdProcess
 from pyetcd.launch.ports import free_port
 from tests.doc_pages import blocks
-from tests.docs.shell import commands, run, run_on_free_ports
+from tests.docs.shell import commands, run, run_on_free_ports, with_relaxed_limits
 from tests.migrate.held_clients.holding_proxy import SCRIPT, require_haproxy
 from tests.migrate.methods.replace.test_secured import member_flags
-from tests.migrate.migration_process import RELAXED_LIMITS, upstream_server
+from tests.migrate.migration_process import upstream_server
 from tests.servers import UPSTREAM_ETCD
 from tests.upstream_tools import require_raft_extension, require_tool
-
-
-def with_relaxed_limits(subcommand: str, script: str) -> str:
-    """Raise the time limits of a subcommand, because a busy machine can exceed the default limits."""
-    return script.replace(f"migrate {subcommand}", " ".join(("migrate", subcommand, *RELAXED_LIMITS[subcommand])))
-
 
 PAGE = "guides/migration/replication.md"
 COPY_PAGE = "guides/migration/one-time-copy.md"

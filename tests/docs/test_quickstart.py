@@ -1,4 +1,4 @@
-"""Run the quick start and the Python examples of the README, and compare their output with the pages."""
+"""Run the quick start, and compare its output with the page."""
 
 from __future__ import annotations
 
@@ -6,12 +6,8 @@ import re
 import shlex
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
-
-import pytest
 
 from pyetcd.launch.etcd_process import LOCALHOST, EtcdProcess
-from pyetcd.testing import Etcd
 from tests.doc_pages import blocks
 from tests.docs.shell import commands, run_on_free_ports
 from tests.e2e.transcript import Background, Side
@@ -66,13 +62,3 @@ def test_tutorial_prints_the_documented_output(tmp_path: Path) -> None:
     require_tool("etcdctl")
     (etcdctl_output,) = blocks(PAGE, "text")
     assert run_on_free_ports(commands(PAGE), tmp_path) == f"{etcdctl_output}hello\n"
-
-
-def test_readme_python_examples_pass(capsys: pytest.CaptureFixture[str]) -> None:
-    _, client_example, test_example = blocks("../README.md", "python")  # tests/testing/control_plane runs the first.
-    names: dict[str, Any] = {}
-    with Etcd() as etcd:
-        exec(client_example.replace("127.0.0.1:2379", etcd.endpoint), names)
-        exec(test_example, names)
-        names["test_session_expires"](etcd)
-    assert capsys.readouterr().out == "hello\n"

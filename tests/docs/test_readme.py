@@ -6,7 +6,7 @@ import pytest
 
 from pyetcd.testing import Etcd
 from tests.doc_pages import blocks
-from tests.docs.shell import commands, run_on_free_ports
+from tests.docs.shell import commands, run_on_free_ports, url_flags, with_relaxed_limits
 from tests.upstream_tools import require_tool
 
 README, TUTORIAL = "../README.md", "getting-started/tutorial.md"
@@ -15,8 +15,8 @@ README, TUTORIAL = "../README.md", "getting-started/tutorial.md"
 def with_pauses(script):
     """Wait for the messages that the pages tell a reader to wait for."""
     require_tool("etcdctl")
-    for command, message in (("backup run", "safe until"), ("compat record", "recording to")):
-        log = command.replace(" ", "-")
+    for command, message in (("backup run", "safe until"), ("migrate --from", "mirror follows")):
+        log = command.replace(" ", "")
         wait = rf'\1 >{log} 2>&1 & until grep -qs "{message}" {log}; do sleep 0.1; done'
         script = re.sub(rf"(?m)^(pyetcd {command} .*) &$", wait, script)
     return re.sub(r"(?m)^pyetcd backup history .*", r"until \g<0> | grep before; do sleep 0.1; done", script)
@@ -24,10 +24,13 @@ def with_pauses(script):
 
 @pytest.mark.all
 def test_readme_shell_examples_succeed(tmp_path):
-    examples = [block for block in blocks(README, "sh") if not block.startswith(("make ", "python3 -m venv"))]
-    output = run_on_free_ports(with_pauses("".join(examples)), tmp_path)
-    assert output.startswith("OK\ngreeting\nhello\n") and "1 same, 0 different" in output
-    assert {"copy.etcd", "report.html", "snapshot.db"} <= {path.name for path in tmp_path.iterdir()}
+    script = "".join(block for block in blocks(README, "sh") if not block.startswith(("make ", "sh tools/")))
+    mirror_urls = " ".join(url_flags("http://127.0.0.1:4379"))
+    script = script.replace("new.etcd", f"new.etcd {mirror_urls}")
+    script = with_relaxed_limits("rollback", with_relaxed_limits("cutover", script))
+    output = run_on_free_ports(with_pauses(script), tmp_path)
+    assert output.startswith("OK\ngreeting\nhello\n") and "\ngreeting\nmoved\n" in output
+    assert (tmp_path / "report.html").exists()
 
 
 @pytest.mark.all
