@@ -115,7 +115,9 @@ def test_plaintext_client_on_the_tls_port_is_rejected_as_in_etcd(world: World, t
 def test_unsupported_tls_version_is_rejected_as_in_etcd(sides: Sides, world: World) -> None:
     answers = {}
     for side, server in sides.items():
-        heard, line = server.rejected(CLIENT_URL + "/version", *world.shown("good", "curl"), "--tls-max", "1.1")
+        # Ubuntu's OpenSSL offers TLS 1.1 only at a lower security level.
+        old = "--tls-max", "1.1", "--ciphers", "DEFAULT@SECLEVEL=0"
+        heard, line = server.rejected(CLIENT_URL + "/version", *world.shown("good", "curl"), *old)
         answers[side] = heard, line["error"]
     assert answers["ours"] == answers["official"]
 
