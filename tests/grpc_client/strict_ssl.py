@@ -1,10 +1,14 @@
-"""A fixture that gives every Python version the strict certificate checks of Python 3.13."""
+"""Fixtures for the strict certificate checks of Python 3.13, on every Python version."""
 
 from __future__ import annotations
 
 import ssl
 
 import pytest
+from cryptography import x509
+
+from pyetcd.launch.certificates import Authority
+from pyetcd.testing import tls_files
 
 
 @pytest.fixture
@@ -18,3 +22,17 @@ def strict(monkeypatch: pytest.MonkeyPatch) -> None:
         return context
 
     monkeypatch.setattr(ssl, "create_default_context", as_of_3_13)
+
+
+@pytest.fixture
+def without_key_identifiers(monkeypatch, tmp_path):
+    """Give ``Etcd(tls=True)`` certificates without an Authority Key Identifier, which some CAs omit."""
+    add = x509.CertificateBuilder.add_extension
+
+    def add_others(builder, extension, critical):
+        return builder if isinstance(extension, x509.AuthorityKeyIdentifier) else add(builder, extension, critical)
+
+    monkeypatch.setattr(x509.CertificateBuilder, "add_extension", add_others)
+    authority = Authority(tmp_path)
+    files = authority.server(), tls_files.TLSFiles(authority.file, *authority.issue("client", tls_files.CLIENT_NAME))
+    monkeypatch.setattr(tls_files, "_generate", lambda: files)
