@@ -173,29 +173,18 @@ def stop_process(data_dir: Path, **arguments: Any) -> dict[str, Any]:
 
     Raises MigrateError if no such process is running, if the request fails, or if the process does not exit in time.
     """
-    with _connect(data_dir, RESPONSE_TIMEOUT_SECONDS) as connection, _peer_pidfd(connection) as process:
-        asks = {} if hasattr(socket, "SO_PEERCRED") else {"with_pid": True}  # as on macOS
+    with _connect(data_dir, RESPONSE_TIMEOUT_SECONDS) as connection:
+        pid = _peer_pid(connection)
+        asks = {"with_pid": True} if pid is None else {}
         reply = _send_request(connection, {"verb": "stop", **asks, **arguments})
-        if pid := reply.pop("pid", 0) if asks else 0:
-            has_exited = poll(lambda: not running(pid), EXIT_TIMEOUT_SECONDS)
-        else:
-            has_exited = not process or _has_exited(process, EXIT_TIMEOUT_SECONDS)
-        if not has_exited:
+        if pid is None:
+            pid = reply.pop("pid", 0)
+        if pid and not poll(lambda: not running(pid), EXIT_TIMEOUT_SECONDS):
             raise MigrateError(
                 f"the migration process for {data_dir} did not exit within {EXIT_TIMEOUT_SECONDS} seconds of the stop "
                 "request; check the log of that process"
             )
     return reply
-
-
-def _has_exited(process: int, timeout: float) -> bool:
-    """Wait up to ``timeout`` seconds for a process to exit, and return whether the process has exited.
-
-    ``process`` is a process file descriptor (pidfd).
-    """
-    poller = select.poll()  # select.select() fails for descriptors of 1024 and above.
-    poller.register(process, select.POLLIN)
-    return bool(poller.poll(timeout * 1000))
 
 
 @contextmanager
@@ -236,25 +225,15 @@ def _read_response(connection: socket.socket) -> dict[str, Any]:
     return reply
 
 
-@contextmanager
-def _peer_pidfd(connection: socket.socket) -> Iterator[int]:
-    """Yield a file descriptor that becomes readable when the process at the other end of ``connection`` exits.
+def _peer_pid(connection: socket.socket) -> int | None:
+    """Return the ID of the process at the other end of ``connection``, or 0 if it is in another PID namespace.
 
-    Yield 0 if no such descriptor is available.
+    Return None if the system cannot tell, as on macOS.
     """
-    if not hasattr(socket, "SO_PEERCRED") or not hasattr(os, "pidfd_open"):
-        yield 0
-        return
-    id, _, _ = struct.unpack("3i", connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12))
-    try:
-        descriptor = os.pidfd_open(id)
-    except OSError:
-        yield 0
-        return
-    try:
-        yield descriptor
-    finally:
-        os.close(descriptor)
+    if not hasattr(socket, "SO_PEERCRED"):
+        return None
+    pid: int = struct.unpack("3i", connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12))[0]
+    return pid
 
 
 class NotRunning(MigrateError):

@@ -38,6 +38,11 @@ def test_stop_returns_only_after_the_migration_process_has_exited(tmp_path: Path
         assert process.poll() == 0
 
 
+def test_stop_waits_for_process_exit_if_python_was_built_without_pidfd_open(tmp_path, monkeypatch):
+    monkeypatch.delattr(os, "pidfd_open", raising=False)
+    test_stop_returns_only_after_the_migration_process_has_exited(tmp_path)
+
+
 def test_stop_command_waits_for_process_exit_even_with_file_descriptors_above_1023(tmp_path):
     with ExitStack() as cleanup:
         limits = resource.getrlimit(resource.RLIMIT_NOFILE)
