@@ -34,6 +34,12 @@ class Calls:
         return call
 
 
+@pytest.fixture(autouse=True)
+def _synced_writes_are_tried(monkeypatch):
+    """Some builds of Python lack the flag, such as those of conda-forge. Every test replaces or disables its use."""
+    monkeypatch.setattr(os, "RWF_DSYNC", 2, raising=False)
+
+
 def refusing(number: int) -> Callable[..., int]:
     def pwritev(fd: int, buffers: Any, offset: int, flags: int = 0) -> int:
         raise OSError(number, os.strerror(number))
@@ -83,7 +89,7 @@ def test_macos_uses_full_fsync_and_falls_back_to_fsync(
     monkeypatch.setattr(fcntl, "F_FULLFSYNC", FULL_SYNC, raising=False)
     monkeypatch.setattr(fcntl, "fcntl", control)
     for name in ("RWF_DSYNC", "fdatasync", "posix_fallocate"):
-        monkeypatch.delattr(os, name)
+        monkeypatch.delattr(os, name, raising=False)
     log = SteppedLog(tmp_path / "wal")
     calls.made.clear()
     log.save(Entry(1, 1, 0, b"value"))

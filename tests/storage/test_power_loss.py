@@ -194,7 +194,7 @@ class FaultyFiles(FileOps):
         except OSError:
             os.pwrite(fd, data[: int(len(data) * self.part)], offset)
             raise
-        super().write(fd, data, offset)
+        FileOps().write(fd, data, offset)  # Without RWF_DSYNC, its own sync would count as another operation.
 
     def sync(self, fd: int) -> None:
         self._step()
@@ -331,7 +331,7 @@ def test_disk_errors_include_the_file_name(flags_known: bool, monkeypatch: pytes
         raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
 
     if not flags_known:
-        monkeypatch.delattr(os, "RWF_DSYNC")
+        monkeypatch.delattr(os, "RWF_DSYNC", raising=False)
     for name in ("pwritev", "pwrite", "posix_fallocate", "ftruncate", "fdatasync"):
         monkeypatch.setattr(os, name, full)
     path, files = tmp_path / "a file", FileOps()
