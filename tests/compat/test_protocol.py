@@ -75,9 +75,10 @@ def test_interrupted_run_lets_the_client_program_clean_up(tmp_path: Path) -> Non
     def interrupt() -> None:
         raise KeyboardInterrupt
 
+    # The program polls, because Python can miss a signal that arrives just before a blocking read.
     text = (
-        "import os, signal\nsignal.signal(signal.SIGTERM, signal.default_int_handler)\n"
-        "try:\n    print('!restart', flush=True)\n    input()\nfinally:\n    os.mkdir('cleaned')"
+        "import os, signal, time\nsignal.signal(signal.SIGTERM, signal.default_int_handler)\n"
+        "try:\n    print('!restart', flush=True)\n    while True: time.sleep(0.01)\nfinally:\n    os.mkdir('cleaned')"
     )
     with pytest.raises(KeyboardInterrupt):
         run_script(tmp_path, text, restart=interrupt)
