@@ -42,6 +42,8 @@ def _name(common_name: str | None, organizations: Iterable[str] = ()) -> x509.Na
 class Authority:
     """A certificate authority that writes its files to a directory."""
 
+    has_key_identifiers = True  # The default SSL context of Python 3.13 requires them, and the CA's key usage.
+
     def __init__(self, folder: Path, name: str = "test authority") -> None:
         self.folder = folder
         folder.mkdir(parents=True, exist_ok=True)
@@ -63,13 +65,14 @@ class Authority:
             .serial_number(x509.random_serial_number())
             .not_valid_before(now + days[0] * DAY)
             .not_valid_after(now + days[1] * DAY)
-            # The default SSL context of Python 3.13 and later requires both identifiers, and the CA's key usage.
-            .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), False)
-            .add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(self._key.public_key()), False)
         )
 
     def _write(self, stem: str, builder: x509.CertificateBuilder, key: ec.EllipticCurvePrivateKey) -> CertKeyPair:
         pair = CertKeyPair(str(self.folder / f"{stem}.crt"), str(self.folder / f"{stem}.key"))
+        if self.has_key_identifiers:
+            builder = builder.add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), False)
+            issuer = x509.AuthorityKeyIdentifier.from_issuer_public_key(self._key.public_key())
+            builder = builder.add_extension(issuer, False)
         certificate = builder.sign(self._key, hashes.SHA256())
         Path(pair.cert).write_bytes(certificate.public_bytes(serialization.Encoding.PEM))
         Path(pair.key).write_bytes(

@@ -5,7 +5,6 @@ from __future__ import annotations
 import ssl
 
 import pytest
-from cryptography import x509
 
 from pyetcd.launch.certificates import Authority
 from pyetcd.testing import tls_files
@@ -27,12 +26,7 @@ def strict(monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.fixture
 def without_key_identifiers(monkeypatch, tmp_path):
     """Give ``Etcd(tls=True)`` certificates without an Authority Key Identifier, which some CAs omit."""
-    add = x509.CertificateBuilder.add_extension
-
-    def add_others(builder, extension, critical):
-        return builder if isinstance(extension, x509.AuthorityKeyIdentifier) else add(builder, extension, critical)
-
-    monkeypatch.setattr(x509.CertificateBuilder, "add_extension", add_others)
+    monkeypatch.setattr(Authority, "has_key_identifiers", False)
     authority = Authority(tmp_path)
     files = authority.server(), tls_files.TLSFiles(authority.file, *authority.issue("client", tls_files.CLIENT_NAME))
     monkeypatch.setattr(tls_files, "_generate", lambda: files)

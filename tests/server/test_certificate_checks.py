@@ -37,6 +37,8 @@ URLS = ("--listen-client-urls", "--listen-peer-urls", "--initial-advertise-peer-
 class OddAuthority(Authority):
     """A CA that applies the function ``change`` to the builder of each certificate."""
 
+    has_key_identifiers = False
+
     def __init__(self, folder, change=lambda builder: builder):
         self.change = change
         super().__init__(folder, "ca")
