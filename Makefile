@@ -314,10 +314,10 @@ clean:
 
 INSTALL := sh tools/install.sh $(BIN)/python
 
-# Only PYTHON= on the command line replaces an existing environment. Other tools also export a variable with that name.
+# Only PYTHON= on the command line is binding. Other tools also export a variable with that name.
 .PHONY: always
 $(VENV)/pyvenv.cfg: always
-	@sh tools/environment.sh $(VENV) $(if $(and $(wildcard $@),$(filter environment,$(origin PYTHON))),,$(PYTHON))
+	@sh tools/environment.sh $(VENV) $(if $(filter environment,$(origin PYTHON)),,$(PYTHON))
 
 $(BIN)/uv: $(VENV)/pyvenv.cfg
 	@PYETCD_UV= $(INSTALL) uv

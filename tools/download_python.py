@@ -20,6 +20,7 @@ from importlib.util import find_spec
 from pathlib import Path
 
 VERSION = "3.14"
+SYSTEM_CA_FILES = ("/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/ca-bundle.pem")
 ADVICE = (
     f"Run the command again, or install Python 3.11 to {VERSION} yourself, for example with "
     f"'brew install python@{VERSION}' or 'uv python install {VERSION}'"
@@ -48,6 +49,7 @@ def download(prefix: Path, channel: str) -> None:
             with tempfile.TemporaryDirectory(dir=prefix) as scratch:
                 _run("py-rattler", _python_with_rattler(scratch), __file__, "--install", str(prefix), channel, scratch)
             _run("the downloaded Python", str(prefix / "bin" / "python3"), "-c", "import ssl, venv")
+            _trust_system_cas(prefix / "ssl" / "cert.pem")
             marker.touch()
         except BaseException:
             shutil.rmtree(prefix, ignore_errors=True)
@@ -68,6 +70,14 @@ def _python_with_rattler(scratch: str) -> str:
     options = "--quiet", "--disable-pip-version-check", "--no-compile", "--only-binary=:all:"
     _run("pip", python, "-m", "pip", "install", *options, "py-rattler>=0.25")  # Later versions need Python 3.10.
     return python
+
+
+def _trust_system_cas(ca_file: Path) -> None:
+    """Replace conda's own list of CAs, which lacks those that an organization has added to the system."""
+    system = next(filter(os.path.exists, SYSTEM_CA_FILES), None)
+    if system and ca_file.exists():
+        ca_file.unlink()
+        ca_file.symlink_to(system)
 
 
 def _run(name: str, *command: str) -> None:

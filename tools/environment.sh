@@ -9,16 +9,18 @@ shift
 
 is_new_enough() { "$@" -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null; }
 supports_rocksdb() { "$@" -c 'import sys; sys.exit(not (3, 11) <= sys.version_info[:2] <= (3, 14))' 2>/dev/null; }
+# A downloaded Python is deleted together with its own environment, so no other environment may use it.
+is_borrowed() { "$@" -c 'import sys; sys.exit(not sys.base_prefix.endswith("/conda-python"))' 2>/dev/null; }
 runs_downloader() { "$@" -c 'import sys; sys.exit(sys.version_info < (3, 8))' 2>/dev/null; }
 identity() { "$@" -c 'import os, sys; print(sys.version, os.path.realpath(sys.base_prefix))' 2>/dev/null; }
 fail() { echo "pyetcd requires Python 3.11 or newer, but $1" >&2; exit 1; }
 
 # python3 can be too old, or too new for rocksdict, even if a suitable version is also installed.
 installed_python() {
-  for each in python3 python3.13 python3.12 python3.11 python3.14 python; do
-    supports_rocksdb "$each" && echo "$each" && return
+  for each in "${PYTHON:-python3}" python3 python3.13 python3.12 python3.11 python3.14 python; do
+    supports_rocksdb "$each" && ! is_borrowed "$each" && echo "$each" && return
   done
-  uv python find --system '>=3.11,<3.15' 2>/dev/null
+  each=$(uv python find --system '>=3.11,<3.15' 2>/dev/null) && ! is_borrowed "$each" && echo "$each"
 }
 
 # Sets $python. A downloaded Python is stored in the environment, so that deleting the environment removes it.

@@ -10,10 +10,13 @@ import pytest
 
 from tests.conda_channel import write_package
 from tests.upstream_tools import ROOT
+from tools import download_python
 
 
 def write_python(channel, script="echo 3.14"):
-    return write_package(channel / "noarch", "python", "3.14.1", {"bin/python3": script}, build="0_cp314")
+    return write_package(
+        channel / "noarch", "python", "3.14.1", {"bin/python3": script, "ssl/cert.pem": ""}, build="0_cp314"
+    )
 
 
 def publish(channel, *packages):
@@ -67,3 +70,10 @@ def test_download_that_is_stopped_by_a_signal_leaves_nothing(tmp_path):
             process.send_signal(signal.SIGTERM)
             status, output = finish(process)
     assert status == 130 and "Traceback" not in output and not (tmp_path / "venv").exists()
+
+
+def test_downloaded_python_trusts_the_cas_of_the_system(channel, tmp_path, monkeypatch):
+    (system := tmp_path / "system.crt").write_text("corporate CA")
+    monkeypatch.setattr(download_python, "SYSTEM_CA_FILES", (str(tmp_path / "missing"), str(system)))
+    download_python.download(tmp_path / "venv/python", channel.as_uri())
+    assert (tmp_path / "venv/python/ssl/cert.pem").read_text() == "corporate CA"

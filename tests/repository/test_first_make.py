@@ -97,9 +97,9 @@ def test_ctrl_c_during_the_first_mypyc_build_exits_without_a_traceback(
     assert build_mypyc.main() == 130
 
 
-def python_version(minor: int) -> str:
+def python_version(minor: int, prefix: str = "/usr") -> str:
     """Return a script that acts as Python 3.MINOR, but only prints a line instead of creating an environment."""
-    version = f"import sys; sys.version_info = sys.version = (3, {minor})"
+    version = f"import sys; sys.version_info = sys.version = (3, {minor}); sys.base_prefix = '{prefix}'"
     return f'[ "$1" = -c ] && exec "{sys.executable}" -Sc "{version}; $2"\necho "3.{minor} $*"'
 
 
@@ -120,6 +120,20 @@ def test_installed_python_with_rocksdict_is_used_without_a_download(name, tmp_pa
 def test_python_is_downloaded_if_the_only_installed_version_is_unsupported(minor, tmp_path):
     output = make_environment(tmp_path, {"python3": python_version(minor)}).stdout
     assert output.startswith(f"3.{minor} {ROOT}/tools/download_python.py .venv/conda-python\n")
+
+
+def test_python_that_another_environment_has_downloaded_is_not_shared(tmp_path):
+    output = make_environment(tmp_path, {"python3": python_version(14, "/other/conda-python")}).stdout
+    assert "download_python.py" in output
+
+
+@pytest.mark.skipif(not shutil.which("make"), reason="make is not installed")
+@pytest.mark.parametrize(("minor", "action"), [(12, "3.12 -m venv"), (15, "download_python.py")])
+def test_exported_python_variable_is_used_only_if_the_server_supports_that_version(minor, action, tmp_path):
+    programs = {"python3": python_version(15), "named": python_version(minor), "sh": 'exec /bin/sh "$@"'}
+    variables = {"PATH": write_programs(tmp_path, programs), "PYTHON": "named"}
+    command = [shutil.which("make"), f"VENV={tmp_path}/venv", f"{tmp_path}/venv/pyvenv.cfg"]
+    assert action in subprocess.run(command, cwd=ROOT, env=variables, capture_output=True, text=True).stdout
 
 
 def test_existing_venv_without_rocksdict_gets_a_supported_python_and_keeps_its_packages(tmp_path):
