@@ -115,7 +115,9 @@ def install_in_child_process(*arguments: str) -> None:
     try:
         asyncio.run(_install(*arguments))
     except Exception as error:  # py-rattler's exceptions have no common base class.
-        sys.exit(" ".join(str(error).split()))
+        print(" ".join(str(error).split()), file=sys.stderr, flush=True)
+        os._exit(1)
+    os._exit(0)  # py-rattler's threads crash if they call Python while the interpreter shuts down.
 
 
 if __name__ == "__main__":
