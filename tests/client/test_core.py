@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import ast
-from collections.abc import Callable, Coroutine
 from pathlib import Path
 
 import pytest
@@ -17,45 +16,14 @@ from pyetcd.client.core.key_codec import KeyCodec, prefix_range_end
 from pyetcd.client.core.kv_operations import Store
 from pyetcd.client.core.rpc_methods import GRANT, PUT
 from pyetcd.client.core.session import Namespace, Session
-from pyetcd.client.core.transport import DEADLINE_EXCEEDED, UNAVAILABLE, CallFailed, NotSent, Stream, Target, Task
+from pyetcd.client.core.transport import DEADLINE_EXCEEDED, UNAVAILABLE, CallFailed, NotSent, Target
 from pyetcd.client.sync.coroutine_runner import run
 from pyetcd.pb import rpc_pb2 as rpc
-from tests.client.conftest import FakeTransportBase
+from tests.client.fake_transports import Answer, store
 
 CORE = Path(__file__).resolve().parents[2] / "pyetcd" / "client" / "core"
 OUTSIDE = {"asyncio", "grpc", "random", "socket", "threading", "time"}
 AUTHENTICATE = "/etcdserverpb.Auth/Authenticate"
-Answer = Callable[[Target, str], bytes]
-
-
-class Scripted(FakeTransportBase):
-    """A fake transport with a simulated clock. A function supplies its responses."""
-
-    def __init__(self, answer: Answer) -> None:
-        self.answer = answer
-        self.asked: list[tuple[str, str]] = []
-        self.clock = 0.0
-
-    async def call(self, target: Target, path: str, request: bytes) -> bytes:
-        self.asked.append((target.endpoint, path.rsplit("/", 1)[1]))
-        return self.answer(target, path)
-
-    async def open(self, target: Target, path: str, request: bytes) -> Stream:
-        raise NotImplementedError
-
-    def start(self, work: Coroutine[object, object, None]) -> Task:
-        raise NotImplementedError
-
-    async def pause(self, seconds: float) -> None:
-        self.clock += seconds
-
-    def now(self) -> float:
-        return self.clock
-
-
-def store(answer: Answer, *endpoints: str, login: Login | None = None) -> tuple[Store, Scripted]:
-    transport = Scripted(answer)
-    return Store(Namespace(Session(transport, endpoints or ("a",), login, 5.0), KeyCodec(""))), transport
 
 
 def failing(*failures: CallFailed) -> Answer:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from dataclasses import dataclass
 from random import Random
@@ -10,78 +9,16 @@ from random import Random
 import pytest
 
 from pyetcd.client.core.election_observer import LeaderWatch
-from pyetcd.client.core.key_codec import KeyCodec
+from pyetcd.client.core.failures import ClientClosed
 from pyetcd.client.core.leases import ClientLease
 from pyetcd.client.core.lock_queue import Candidate
 from pyetcd.client.core.prefix_cache import PrefixCache, ignore
-from pyetcd.client.core.rpc_methods import Message
 from pyetcd.client.core.service_registration import Instance, RegisteredKey
-from pyetcd.client.core.session import Namespace, Session
-from pyetcd.client.core.transport import UNAVAILABLE, CallFailed, Stream, Target, Task
+from pyetcd.client.core.transport import UNAVAILABLE, CallFailed
 from pyetcd.client.sync.coroutine_runner import run
 from pyetcd.pb import kv_pb2 as kv
 from pyetcd.pb import rpc_pb2 as rpc
-from tests.client.conftest import FakeTransportBase, UnstartedTask
-
-ANSWERS = {
-    "LeaseGrant": rpc.LeaseGrantResponse(ID=5, TTL=10),
-    "LeaseKeepAlive": rpc.LeaseKeepAliveResponse(ID=5, TTL=0),  # a TTL of 0 means that the lease has expired
-    "Txn": rpc.TxnResponse(succeeded=True, responses=[rpc.ResponseOp(response_range=rpc.RangeResponse())]),
-}
-
-
-class Over(BaseException):
-    """Raised from ``pause`` to stop a background task, as a cancellation would."""
-
-
-class Member(FakeTransportBase):
-    """A fake transport that responds to every request.
-
-    ``before`` is called with the RPC name before each response, and can raise an exception. Background tasks are stored
-    in ``work`` instead of being run.
-    """
-
-    def __init__(self, before: Callable[[str], None] = lambda _: None) -> None:
-        self.asked: list[str] = []
-        self.work: list[Coroutine[object, object, None]] = []
-        self.clock = 0.0
-        self.closed = False
-        self.before = before
-        self.answers: dict[str, Message] = dict(ANSWERS)
-
-    async def call(self, target: Target, path: str, request: bytes) -> bytes:
-        name = path.rsplit("/", 1)[1]
-        self.asked.append(name)
-        self.before(name)
-        return self.answers[name].SerializeToString() if name in self.answers else b""
-
-    async def open(self, target: Target, path: str, request: bytes) -> Stream:
-        self.asked.append("Watch")
-        return Gap()
-
-    def start(self, work: Coroutine[object, object, None]) -> Task:
-        self.work.append(work)
-        return UnstartedTask(work)
-
-    async def pause(self, seconds: float) -> None:
-        if self.closed:
-            raise Over
-        self.clock += seconds
-
-    def now(self) -> float:
-        return self.clock
-
-    def space(self) -> Namespace:
-        return Namespace(Session(self, ["a"], None, 5.0), KeyCodec(""))
-
-
-class Gap:
-    """A watch stream that reports that its start revision was compacted."""
-
-    async def read(self) -> bytes:
-        return rpc.WatchResponse(canceled=True, compact_revision=40).SerializeToString()
-
-    def cancel(self) -> None: ...
+from tests.client.fake_transports import Member, Over
 
 
 @dataclass
@@ -120,7 +57,7 @@ def kept(seed: int, seconds: float) -> Renewed:
 def test_lease_with_failing_renewals_is_marked_lost_one_ttl_after_the_last_successful_renewal(seed: int) -> None:
     renewed = kept(seed, 100)
     assert renewed.sent[-1] > 90
-    assert 9.5 < renewed.lost - renewed.sent[-1] < 10.5
+    assert 9.5 < renewed.lost - renewed.sent[-1] <= 10
 
 
 def test_client_marks_a_lease_as_lost_as_soon_as_the_server_reports_the_lease_as_missing() -> None:
@@ -133,17 +70,18 @@ def test_client_marks_a_lease_as_lost_as_soon_as_the_server_reports_the_lease_as
     assert member.asked == ["LeaseGrant", "LeaseKeepAlive"]
 
 
-def test_lock_is_reported_as_lost_if_the_client_closes_during_the_lock_request() -> None:
+def test_lock_request_fails_if_the_client_closes_just_before_the_lock_is_acquired() -> None:
     def close(name: str) -> None:
+        if member.closed and name != "Txn":
+            raise ClientClosed("the client is closed")
         if name == "Txn" and member.work:
             member.closed = True
             with suppress(Over):
                 run(member.work.pop())
 
     member = Member(close)
-    lost: list[bool] = []
-    run(Candidate(member.space(), "jobs", "", lambda: lost.append(True)).open(10, None))
-    assert lost == [True]
+    with pytest.raises(ClientClosed):
+        run(Candidate(member.space(), "jobs", "", lambda: None).open(10, None))
 
 
 def test_service_registration_is_retried_until_it_succeeds() -> None:

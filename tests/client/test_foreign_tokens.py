@@ -16,7 +16,8 @@ from pyetcd.client.core.transport import DEADLINE_EXCEEDED, CallFailed
 from pyetcd.client.sync.coroutine_runner import run
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.testing import Etcd
-from tests.client.test_core import AUTHENTICATE, Scripted
+from tests.client.fake_transports import Scripted
+from tests.client.test_core import AUTHENTICATE
 from tests.clusters.raw_requests import Connection, call, put_all
 from tests.migrate.migration_process import upstream_server
 from tests.migrate.proxy import Proxy

@@ -10,9 +10,12 @@ from pyetcd.pb import rpc_pb2 as rpc
 
 from .argument_validation import validate_text
 from .failures import KNOWN, NO_RESPONSE
-from .probe import token_hangs
+from .probe import HANG_SECONDS, responds, token_hangs
 from .rpc_methods import AUTHENTICATE
 from .transport import DEADLINE_EXCEEDED, CallFailed, NotSent, Target, Transport
+
+MIN_LOGIN_TIMEOUT = 60.0
+"""etcd also completes abandoned logins. Repeating a slow login would keep a restarted server overloaded."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,14 +43,16 @@ class AuthTokenCache:
     """Provides the auth token for requests. The token is "" if no authentication is needed.
 
     Authentication costs the server about 50 ms of CPU time, so concurrent requests share one attempt. If the attempt
-    fails, all of those requests fail, and the next request tries again. ``timeout`` limits each attempt, in seconds.
+    fails, all of those requests fail, and the next request tries again. An attempt outlasts the requests that wait for
+    it. Its limit is ``timeout`` or MIN_LOGIN_TIMEOUT, whichever is longer.
     """
 
     def __init__(self, transport: Transport, login: Login | None, timeout: float) -> None:
-        self._transport, self._login, self._timeout = transport, login, timeout
+        self._transport, self._login, self._timeout = transport, login, max(timeout, MIN_LOGIN_TIMEOUT)
         self._token: str | None = None
         self._suspect: str | None = None
         self._responsive_endpoint: str | None = None
+        self._logging_in_at: str | None = None
 
     @property
     def has_user(self) -> bool:
@@ -66,13 +71,23 @@ class AuthTokenCache:
             return ""
         if token is not None and token not in (rejected_token, self._suspect):
             return token
-        work = partial(self._log_in, login, Target(endpoint, "", self._timeout, background), rejected_token)
+        deadline = self._transport.now() + seconds
         try:
-            return await self._transport.run_shared(("login", endpoint), work, seconds)
+            endpoint = await self._login_endpoint(endpoint, seconds)
+            work = partial(self._log_in, login, Target(endpoint, "", self._timeout, background), rejected_token)
+            return await self._transport.run_shared(("login", endpoint), work, deadline - self._transport.now())
         except TimeoutError:
             raise NotSent(
                 DEADLINE_EXCEEDED, f"{endpoint} did not respond to the authentication request within {seconds:.3g} s"
             ) from None
+
+    async def _login_endpoint(self, endpoint: str, seconds: float) -> str:
+        """Return the member whose login is in flight if that member is only slow, and otherwise ``endpoint``."""
+        other = self._logging_in_at
+        if other is None or other == endpoint:
+            return endpoint
+        probe = partial(responds, self._transport, other, min(seconds / 4, HANG_SECONDS))
+        return other if await self._transport.run_shared(("probe", other), probe, seconds) else endpoint
 
     def suspect(self, token: str | None) -> None:
         """Test ``token`` before its next use, because a request has timed out, and may have reached another cluster."""
@@ -96,6 +111,7 @@ class AuthTokenCache:
 
     async def _authenticate(self, login: Login, target: Target) -> str:
         request = rpc.AuthenticateRequest(name=login.user, password=login.password).SerializeToString()
+        self._logging_in_at = target.endpoint
         try:
             return AUTHENTICATE.parse(await self._transport.call(target, AUTHENTICATE.path, request)).token
         except CallFailed as failure:
@@ -104,3 +120,6 @@ class AuthTokenCache:
             if failure.code in NO_RESPONSE:  # the user's own request has not been sent yet
                 raise NotSent(failure.code, failure.text) from None
             raise
+        finally:
+            if self._logging_in_at == target.endpoint:
+                self._logging_in_at = None

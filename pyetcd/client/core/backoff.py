@@ -9,6 +9,8 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import suppress
 
+from pyetcd import errors
+
 from .transport import Transport
 
 FIRST_DELAY, MAX_DELAY = 0.1, 1.0  # seconds
@@ -24,6 +26,11 @@ def backoff_delays(random: Callable[[], float], max_delay: float = MAX_DELAY) ->
     while True:
         yield pause * (0.5 + random())
         pause = min(2 * pause, max_delay)
+
+
+def delay_after(error: errors.EtcdError, delays: Iterator[float]) -> float:
+    """Return the next of ``delays``. It stays short after an outage, whose length must not delay the recovery."""
+    return min(next(delays), MAX_DELAY) if isinstance(error, errors.Unavailable) else next(delays)
 
 
 class Outage:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
+from contextlib import suppress
 
 from pyetcd import errors
 
@@ -10,7 +11,7 @@ from .key_codec import Text, to_bytes
 from .key_value_types import Change, Item
 from .pagination import RangePaginator
 from .restore_detection import fingerprint
-from .session import Namespace
+from .session import PAUSE, Namespace
 from .watching import ResumingWatch
 
 
@@ -52,7 +53,7 @@ class LeaderWatch:
         - None if ``close`` was called.
 
         After a compaction or a restore, the method recovers by reading the election's keys again. Raises EtcdError if
-        that read fails, or if the watch fails for any other reason.
+        the server rejects that read, or if the watch fails for any other reason.
         """
         if self._is_first and not self._closed:
             self._is_first = False
@@ -75,7 +76,7 @@ class LeaderWatch:
             if not self._unapplied:
                 self._unapplied.extend(await watching.next_batch())
         except errors.Compacted:
-            return await self._read()
+            return await self._read_again()
         if not self._unapplied:  # the watch or the entire client was closed
             self._closed = True
             return None
@@ -86,6 +87,14 @@ class LeaderWatch:
             if not change.deleted:
                 self._candidates[change.key] = change.item
         return self._leader()
+
+    async def _read_again(self) -> Item | None:
+        """Read the election's keys. Like the watch, keep trying for as long as an outage lasts."""
+        while not self._closed:
+            with suppress(errors.Unavailable):
+                return await self._read()
+            await self._space.session.transport.pause(PAUSE)
+        return None
 
     async def _read(self) -> Item | None:
         pages = RangePaginator(self._space, self._prefix)

@@ -13,10 +13,11 @@ from .argument_validation import validate_int
 from .backoff import backoff_delays
 from .failures import ClientClosed, LeaseLost, NotHeld
 from .rpc_methods import GRANT, KEEP_ALIVE, REVOKE
-from .session import Session
+from .session import PAUSE, Session
 from .transport import Task
 
 MIN_RENEWAL_TIMEOUT = 0.2  # minimum timeout in seconds for renewing a lease that has almost expired
+MAX_OVERRUN = 2 * PAUSE  # seconds by which a request can exceed its timeout, with a last login and a last attempt
 REVOKE_TIMEOUT = 2.0  # timeout in seconds for revoking a lease, which otherwise expires
 
 
@@ -42,12 +43,13 @@ class ClientLease:
         self.ttl = 0  # seconds
         self.on_lost = on_lost
         self.lost = False
-        self.repeats_revocation = False  # whether an unanswered revocation continues in the background for one TTL
+        self.repeats_revocation = False  # whether an unanswered revocation continues in the background
         # A key can be deleted while its lease lives. This check runs after each background renewal, with a timeout
         # in seconds as its argument. It raises LeaseLost to give up the lease.
         self.check_key: Callable[[float], Awaitable[None]] | None = None
         self._session = session
         self._expires_at = 0.0
+        self._needs_revocation = False  # also after the countdown has ended, because a restart extends leases
         self._task: Task | None = None
 
     async def open(self, ttl: int, *, timeout: float | None = None, wait_for_ready: bool = False) -> None:
@@ -64,6 +66,7 @@ class ClientLease:
             GRANT, request, timeout=timeout, wait_for_ready=wait_for_ready, background=wait_for_ready
         )
         self.id, self.ttl, self._expires_at = response.ID, response.TTL, sent_at + response.TTL
+        self._needs_revocation = True
 
     @property
     def left(self) -> float:
@@ -103,21 +106,27 @@ class ClientLease:
     async def renew_until_lost(self) -> None:
         """Renew the lease until it is lost."""
         try:
-            with suppress(errors.LeaseNotFound, ClientClosed):
-                while self.left:
-                    await self._sleep(self.left / 3)
-                    await self._renew_with_retries()
-                    await self._run_key_check()
+            while self._time_for_requests > 0:
+                await self._sleep(self.left / 3)
+                await self._renew_with_retries()
+                await self._run_key_check()
             self._expires_at = 0.0
+        except (errors.LeaseNotFound, ClientClosed):
+            self._expires_at, self._needs_revocation = 0.0, False
         finally:  # also runs when closing the client cancels this task
             self.lost = True
             self.on_lost()
 
+    @property
+    def _time_for_requests(self) -> float:
+        """The longest timeout with which a request ends before the lease does, so that the loss is reported in time."""
+        return self.left - MAX_OVERRUN
+
     async def _run_key_check(self) -> None:
-        if self.check_key is None or not self.left:
+        if self.check_key is None or self._time_for_requests <= 0:
             return
         try:
-            await self.check_key(self.left / 3)
+            await self.check_key(self._time_for_requests / 3)
         except (errors.LeaseNotFound, ClientClosed):
             raise
         except errors.EtcdError:
@@ -138,13 +147,13 @@ class ClientLease:
         """
         transport = self._session.transport
         for pause in backoff_delays(transport.random):
+            if (seconds := self._time_for_requests) <= 0:
+                return
             try:
-                return await self.renew(max(self.left / 2, MIN_RENEWAL_TIMEOUT))
+                return await self.renew(min(max(self.left / 2, MIN_RENEWAL_TIMEOUT), seconds))
             except (errors.LeaseNotFound, ClientClosed):
                 raise
             except errors.EtcdError:
-                if not self.left:
-                    return
                 await transport.pause(min(pause, self.left / 2))
 
     def give_up(self) -> None:
@@ -162,8 +171,9 @@ class ClientLease:
         if self._task is not None:
             self._task.cancel()
         left, self._expires_at = self.left, 0.0
-        if not left:
+        if not self._needs_revocation:
             return
+        self._needs_revocation = False
         try:
             await self._revoke(left)
         except (Exception, GeneratorExit):
@@ -173,16 +183,23 @@ class ClientLease:
             raise
 
     async def _revoke(self, left: float) -> None:
+        """If ``left`` is 0, the caller waits for only one short attempt, and gets no error."""
         request = rpc.LeaseRevokeRequest(ID=self.id)
         try:
-            with suppress(errors.LeaseNotFound, ClientClosed):
-                await self._session.call(REVOKE, request, timeout=min(left, REVOKE_TIMEOUT))
+            await self._session.call(REVOKE, request, timeout=min(left, REVOKE_TIMEOUT), background=not left)
         except errors.Unavailable:
             if self.repeats_revocation:
                 self._session.transport.start(self._revoke_after_outage(request))
+        except errors.EtcdError as error:
+            if left and not isinstance(error, errors.LeaseNotFound | ClientClosed):
+                raise
 
     async def _revoke_after_outage(self, request: rpc.LeaseRevokeRequest) -> None:
+        """Retry for as long as the outage lasts, because the lease gets its full TTL again afterward."""
+        transport = self._session.transport
         with suppress(errors.EtcdError):
-            await self._session.call(
-                REVOKE, request, idempotent=True, timeout=self.ttl, wait_for_ready=True, background=True
-            )
+            for pause in backoff_delays(transport.random):
+                with suppress(errors.Unavailable):
+                    await self._session.call(REVOKE, request, timeout=self.ttl, wait_for_ready=True, background=True)
+                    return
+                await transport.pause(pause)

@@ -97,6 +97,7 @@ class Candidate:
             while older := await self._predecessor():
                 await self._wait_for_deletion(older, deadline)
             self._check_open()
+            self._check_lease()
         except errors.LeaseNotFound:
             await self._grant.close()
             self._check_open()
@@ -135,6 +136,11 @@ class Candidate:
             raise NotAcquired(
                 f"the wait for {self._name[:-1].decode(errors='replace')!r} was canceled by the `cancel` event"
             )
+
+    def _check_lease(self) -> None:
+        """Raise LeaseLost if the renewals have ended. The key can still exist, because a restart extends leases."""
+        if not self.holds_lock:
+            raise LeaseLost("the lease was lost while the client was waiting for its turn")
 
     def give_up(self) -> None:
         """Report the lock as lost, and let its lease expire, so that a running holder has time to stop."""

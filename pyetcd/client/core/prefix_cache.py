@@ -9,7 +9,7 @@ from typing import Generic, TypeVar
 
 from pyetcd import errors
 
-from .backoff import backoff_delays
+from .backoff import backoff_delays, delay_after
 from .failures import NotHeld
 from .key_codec import Text, to_bytes
 from .key_value_types import Item
@@ -155,7 +155,7 @@ class PrefixCache(Generic[V]):
             found, revision = await self._read()
         except errors.EtcdError as error:
             log.warning("reading prefix %r failed; retrying: %s", self._prefix, error)
-            await self._space.session.transport.pause(next(self._retries))
+            await self._space.session.transport.pause(delay_after(error, self._retries))
             return
         deleted = [(key, Item(key, b"", 0, 0, revision, 0)) for key in self._fingerprints if key not in found]
         put = [(key, item) for key, item in found.items() if self._fingerprints.get(key) != fingerprint(item)]

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from pyetcd import errors
 from pyetcd.pb import rpc_pb2 as rpc
 
-from .backoff import backoff_delays
+from .backoff import backoff_delays, delay_after
 from .failures import ClientClosed
 from .key_codec import Text, to_bytes
 from .leases import ClientLease
@@ -124,5 +124,5 @@ class RegisteredKey:
                 retries = backoff_delays(transport.random, MAX_BACKOFF_SECONDS)
             except ClientClosed:
                 return
-            except errors.EtcdError:
-                await transport.pause(next(retries))
+            except errors.EtcdError as error:
+                await transport.pause(delay_after(error, retries))

@@ -6,13 +6,15 @@ import os
 from collections.abc import Awaitable, Callable, Sequence
 from typing import NamedTuple, TypeVar
 
+from pyetcd import errors
+
 from .auth import AuthTokenCache, Login, can_hang
 from .backoff import Outage
 from .failures import NO_RESPONSE, ClientClosed, RetryAction, classify_failure, may_have_been_applied, to_client_error
 from .key_codec import KeyCodec
 from .probe import ANY_KEY, PROBE_TIMEOUT
 from .rpc_methods import KEEP_ALIVE, RANGE, Message, Method
-from .transport import CANCELLED, DEADLINE_EXCEEDED, UNAVAILABLE, CallFailed, NotSent, Target, Transport, WatchResponses
+from .transport import CANCELLED, DEADLINE_EXCEEDED, CallFailed, NotSent, Target, Transport, WatchResponses
 from .unacquired_lock_warning import UnusedLocks
 
 A = TypeVar("A")
@@ -45,6 +47,7 @@ class Session:
         self._current = 0
         self._proxies: set[str] = set()  # the endpoints that cancel a half-closed stream
         self._outage = Outage(transport, self._probe_members)
+        self._last_problem = ""  # why the latest request or probe has left an endpoint
         self._process = os.getpid()
 
     @property
@@ -185,7 +188,7 @@ class Session:
             EtcdError: If a failure is not retryable, or if the deadline is reached.
         """
         self.check_not_forked()
-        attempts = 0
+        attempts = rejections = 0
         ambiguous_failure: CallFailed | None = None
         token: str | None = None
         rejected_token: str | None = None
@@ -215,9 +218,12 @@ class Session:
                     token if self._handle_failure(failure, endpoint, idempotent) is RetryAction.LOG_IN else None
                 )
                 self._outage.is_active |= wait_for_ready and rejected_token is None
+                rejections += rejected_token is not None
                 if writes and may_have_been_applied(failure):
                     ambiguous_failure = failure
                 if self.transport.now() + PAUSE > deadline:
+                    if rejected_token is not None and not ambiguous_failure:
+                        raise _error_after_rejection(failure, is_persistent=rejections == attempts > 1) from None
                     raise to_client_error(ambiguous_failure or failure, writes) from None
             if attempts > 1 and attempts % len(self.endpoints) == 0:
                 await self._outage.wait_for_recovery(deadline - PAUSE / 2)  # leave time for one last attempt
@@ -230,7 +236,7 @@ class Session:
         """
         await self._outage.wait_for_recovery(deadline)
         if self._outage.is_active:
-            raise to_client_error(NotSent(UNAVAILABLE, f"{self.endpoint} cannot be reached"))
+            raise errors.Unavailable(self._last_problem)
 
     async def _probe_members(self) -> bool:
         """Send a small read to one endpoint after another, and return whether any member is usable.
@@ -245,7 +251,7 @@ class Session:
                 )
             except CallFailed as failure:  # rejecting the unauthenticated probe also counts as a response
                 if classify_failure(failure, idempotent=True) is RetryAction.GO_ON:
-                    self._fail_over(endpoint)
+                    self._fail_over(endpoint, failure)
                     continue
             self._tokens.record_probe_response(endpoint)
             return True
@@ -270,15 +276,23 @@ class Session:
         if action is RetryAction.LOG_IN and self.has_credentials:
             return action
         if action is RetryAction.GO_ON or failure.code in NO_RESPONSE:
-            self._fail_over(endpoint)
+            self._fail_over(endpoint, failure)
         if action is not RetryAction.GO_ON:
             raise to_client_error(failure, writes=not idempotent) from None
         return action
 
-    def _fail_over(self, endpoint: str) -> None:
+    def _fail_over(self, endpoint: str, failure: CallFailed) -> None:
         """Switch from the failed ``endpoint`` to the next endpoint, unless another request has already switched."""
+        self._last_problem = failure.text
         if self.endpoint == endpoint:
             self._current = (self._current + 1) % len(self.endpoints)
+
+
+def _error_after_rejection(failure: CallFailed, is_persistent: bool) -> errors.EtcdError:
+    """Return the error for a request whose time has run out just after the server rejected its auth token."""
+    if is_persistent:  # New tokens do not help, so the caller should not wait for the end of an outage.
+        return to_client_error(failure)
+    return errors.Unavailable(f"the request timed out before the client could log in again after: {failure.text}")
 
 
 class Namespace(NamedTuple):
