@@ -64,6 +64,8 @@
 #+  make simulate-compiled   Run the simulation with the mypyc build.
 #+  make check-compiled      Run the simulation and the release's smoke test with the mypyc build.
 #+  make simulate-mutations  Plant known bugs, and print how many seeds the simulation needs to find each one.
+#+  make simulate-client     Run the programs of the client guides through simulated outages.
+#+                             Example: SIMULATE="--seeds 50 --members 1"
 #+  make cluster-faults      Inject faults into a three-node cluster.
 #+                             Example: FAULTS="--seconds 1800 --seed 2 --members opp"
 #+  make migrate-faults      Inject faults into migrations, rollbacks and exports, and check what clients observe.
@@ -225,6 +227,10 @@ micro: $(VENV)/.installed-test
 
 simulate: $(VENV)/.installed-test
 	$(BIN)/python -m tests.simulation $(SIMULATE)
+
+.PHONY: simulate-client
+simulate-client: $(VENV)/.installed-test
+	$(BIN)/python -m tests.simulation.python_client $(SIMULATE)
 
 .PHONY: simulate-mutations
 simulate-mutations: $(VENV)/.installed-test

@@ -48,6 +48,7 @@ STAGES = {
     "simulate": Stage("SIMULATE=--first {seed}00000 --cpu-seconds 600 --worlds swarm voters"),
     "simulate-compiled": Stage("SIMULATE=--first {seed}00000 --seeds 100"),
     "simulate-mutations": Stage(),
+    "simulate-client": Stage("SIMULATE=--first {seed}00000 --seeds 500"),
     # Each kind of fault takes about ten seconds, so the default of one minute would try only a few.
     "cluster-faults": Stage("FAULTS=--seed {seed}00 --seconds 480", ("strace",)),
     "migrate-faults": Stage("MIGRATE=--first {seed}00"),

@@ -106,6 +106,7 @@ class Node(Process):
     """A member, its disk, and the RPC methods that its clients call."""
 
     checkpoint_interval: float | None = None  # the interval of lease checkpoints, in seconds
+    progress_seconds = PROGRESS_SECONDS
     config = build_config(Settings())
 
     def __init__(self, name: str, id: int, clock: Clock, directory: Path, history: History, tuning: Tuning) -> None:
@@ -259,12 +260,12 @@ class Node(Process):
     def _start_services(self) -> None:
         member = self.member
         # A simulated request names its user, so clients need no auth token.
-        guard = Guard(member, lambda call: call.user)  # type: ignore[attr-defined]
+        self.guard = guard = Guard(member, lambda call: call.user)  # type: ignore[attr-defined]
         services = (
             KVService(member, self.compactor, 128, guard),
             LeaseService(member, guard),
             WatchService(
-                member, progress_interval=PROGRESS_SECONDS, jitter=lambda: 0.0, permit=guard.watch_denial_reason
+                member, progress_interval=self.progress_seconds, jitter=lambda: 0.0, permit=guard.watch_denial_reason
             ),
             AuthService(guard, PasswordWorker(self.background, 4, bytes)),
             MaintenanceService(member, NO_DISK_USAGE, quota_bytes=0, guard=guard),

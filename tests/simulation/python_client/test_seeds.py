@@ -1,0 +1,45 @@
+"""The guides' programs survive random outages, and the simulation finds the bugs that the client had."""
+
+import pytest
+
+from tests.simulation.clock import Violation
+from tests.simulation.python_client.planted_bugs import BUGS
+from tests.simulation.python_client.world import run_seed
+from tests.upstream_tools import require_raft_extension
+
+LONG = pytest.mark.all
+MAX_SEEDS = 300
+
+
+def find_violation(seed, members):
+    if members > 1:
+        require_raft_extension()
+    try:
+        run_seed(seed, members)
+    except Violation as violation:
+        return violation
+    return None
+
+
+@pytest.mark.parametrize(
+    ("members", "seeds"),
+    [(1, range(1, 4)), pytest.param(1, range(4, 21), marks=LONG), pytest.param(3, range(1, 11), marks=LONG)],
+    ids=str,
+)
+def test_programs_of_the_guides_survive_random_outages(members, seeds):
+    for seed in seeds:
+        if violation := find_violation(seed, members):
+            raise violation
+
+
+@LONG
+@pytest.mark.parametrize("name", BUGS)
+def test_simulation_finds_a_planted_bug(name):
+    bug = BUGS[name]
+    with bug.planted():
+        seeds = range(bug.first_seed, bug.first_seed + MAX_SEEDS)
+        assert any(bug.symptom in str(find_violation(seed, bug.members)) for seed in seeds)
+
+
+def test_seed_reproduces_its_run_exactly():
+    assert run_seed(2, 1) == run_seed(2, 1)
