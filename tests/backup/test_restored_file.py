@@ -13,6 +13,7 @@ from pyetcd.cli.main import main
 from pyetcd.server.datadir import revision_bump
 from pyetcd.server.datadir.import_snapshot import SnapshotInspector
 from pyetcd.server.datadir.state_at_revision import key_rows, read_revision_range, save_past_state, snapshot_state
+from pyetcd.testing import Etcd
 from tests.backup.recorded import NOON, Recording, Source
 from tests.backup.restored_data import restored_etcd, values_in
 from tests.migrate.workload import Client
@@ -127,3 +128,15 @@ def test_backup_and_restore_work_without_hard_links_and_chmod(tmp_path: Path, mo
 
 def test_row_of_a_revision_bump_is_not_a_key_that_identifies_a_seed(archive: Path) -> None:
     assert SnapshotInspector().read_contents(restore(archive, "--revision=5", *BUMP)) == (1005, {b"k": 5}, {})
+
+
+def test_keys_are_recovered_from_the_archive_of_a_restored_cluster(archive, tmp_path):
+    bumped = Recording(Source(), tmp_path / "bumped")
+    bumped.storage.remove(BaseSnapshot(1, 1, 0, 2, NOON).name)
+    name = BaseSnapshot(1, 1005, 1005, 2, NOON).name
+    save_past_state(snapshot_state(restore(archive, "--revision=5", *BUMP)), tmp_path / "bumped" / name)
+    with Etcd() as etcd:
+        assert (
+            main(["backup", "recover", str(tmp_path / "bumped"), "--at=latest", "--prefix=k", f"--to={etcd.url}"]) == 0
+        )
+        assert [item.key for item in etcd.client().items()] == ["k"]

@@ -102,12 +102,6 @@ def _decode_row(key: bytes, body: bytes) -> tuple[bool, KeyValue]:
     return is_delete, kv
 
 
-def _key_of(body: bytes) -> bytes:
-    """Return the key in an encoded KeyValue, or b"" if ``body`` is empty."""
-    # A restore with --bump-revision writes a row with an empty value.
-    return key_of_body(body) if body else b""
-
-
 def key_at(snapshot: Path, revision: int, key: bytes) -> KeyValue | None:
     """Return the KeyValue that a put at ``revision`` wrote to ``key``, or None if the snapshot has no such put.
 
@@ -117,7 +111,7 @@ def key_at(snapshot: Path, revision: int, key: bytes) -> KeyValue | None:
     with BboltReader(str(snapshot)) as reader:
         begin, end = main_key(revision), main_key(revision + 1)
         for row, body in takewhile(lambda each: each[0] < end, reader.rows_from(Bucket.KEY, begin)):
-            if len(row) == PUT_BYTES and _key_of(body) == key:
+            if len(row) == PUT_BYTES and key_of_body(body) == key:
                 found = KeyValue.FromString(body)
     return found
 
@@ -191,9 +185,9 @@ class PastState:
         begin, stop = main_key(compacted), main_key(compacted + 1)
         if self._newest is None:
             old = takewhile(lambda row: row[0] < stop, self._keys())
-            self._newest = {_key_of(body): key for key, body in old}
+            self._newest = {key_of_body(body): key for key, body in old}
         for key, body in self._keys():
-            if key >= stop or (self._newest[_key_of(body)] == key and (key >= begin or len(key) == PUT_BYTES)):
+            if key >= stop or (self._newest[key_of_body(body)] == key and (key >= begin or len(key) == PUT_BYTES)):
                 yield key, body
 
     def _keys(self) -> Iterator[Row]:

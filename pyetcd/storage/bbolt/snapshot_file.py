@@ -102,7 +102,7 @@ class _Keys:
         for raw, body in rows:
             try:
                 packed = from_key(raw)
-                key = key_of_body(body) if body else b""  # a restore with a revision bump leaves a row without a key
+                key = key_of_body(body)
             except (ValueError, IndexError):
                 raise CorruptBboltFile(f"{path}: bucket 'key': row {raw.hex()} is not a valid key revision") from None
             self.revision = main_revision(packed)
