@@ -118,7 +118,7 @@ def loss_report(
         warnings.append("The source's member list is unknown. Check that the members not listed in --from are down")
     if revision + bump <= source_revision:
         warnings.append(
-            "Restart clients that cache data, or promote with '--bump-revision 1000000000 --mark-compacted'. New "
+            "Restart clients that cache data, or promote with '--bump-revision clock --mark-compacted'. New "
             "writes will otherwise reuse the revision numbers of the lost writes, so cached data may be wrong"
         )
     report = {"forced": True, "revision": revision, "source_revision": source_revision, "warnings": warnings}

@@ -29,6 +29,7 @@ from pyetcd.migrate.state.state_file import StateFile
 from pyetcd.migrate.state.states import State
 from pyetcd.migrate.ui import reports
 from pyetcd.migrate.ui.progress_bar import show_progress, verify_progress
+from pyetcd.server.datadir.revision_bump import CLOCK
 
 FAILED = 1
 INTERRUPTED = 130
@@ -171,12 +172,11 @@ def _check_force_options(args: argparse.Namespace) -> None:
         raise MigrateError(
             "cannot use --proxy, --hold-command or --route-command with --force; route the clients afterward"
         )
-    if not 0 <= args.bump_revision <= MAX_BUMP:
+    if args.bump_revision != CLOCK and not 0 <= args.bump_revision <= MAX_BUMP:
         raise MigrateError(f"invalid --bump-revision {args.bump_revision}: expected a number from 1 to {MAX_BUMP}")
     if bool(args.bump_revision) != args.mark_compacted:
         raise MigrateError(
-            "--bump-revision and --mark-compacted must be used together, as in --bump-revision 1000000000 "
-            "--mark-compacted"
+            "--bump-revision and --mark-compacted must be used together, as in --bump-revision clock --mark-compacted"
         )
 
 
@@ -207,13 +207,19 @@ def _client_advice(data_dir: Path, urls: str) -> str:
     return urls and f" Point your clients at {urls} now."
 
 
+def _refuse_forced_cutover(args: argparse.Namespace, plan: dict[str, Any]) -> int:
+    if args.dry_run or args.check:
+        return _print_dry_run(args, plan)
+    raise MigrateError("; ".join(plan["obstacles"]))
+
+
 def _forced_cutover(args: argparse.Namespace, data_dir: Path) -> int:
     """Run ``cutover --force``, which lets the new member take over from an unavailable source cluster.
 
     The function first reports which writes may not have been replicated to the new member. The function works whether
     or not the migration process is running.
     """
-    from pyetcd.cli.migrate.offline_cutover import promote_stopped_mirror, promote_stopped_move
+    from pyetcd.cli.migrate.offline_cutover import promote_stopped_mirror, promote_stopped_move, resolve_bump
 
     def announce(plan: dict[str, Any]) -> None:
         if not args.json:
@@ -225,6 +231,12 @@ def _forced_cutover(args: argparse.Namespace, data_dir: Path) -> int:
     if target := _remote_target(data_dir):
         advice = f"The target is the primary. Restart your clients with its URLs: {target}"
     try:
+        if args.bump_revision == CLOCK:
+            # The number depends on the mirror's revision. Any number gets that revision, or the refusal of a move.
+            plan = send_with_retry(data_dir, "cutover", force=True, dry_run=True, **options | {"bump_revision": 1})
+            if plan["obstacles"]:
+                return _refuse_forced_cutover(args, plan)
+            options["bump_revision"] = resolve_bump(CLOCK, plan)
         result = send_with_retry(data_dir, "cutover", force=True, dry_run=True, **options)
     except RequestInterrupted:
         raise
@@ -237,9 +249,9 @@ def _forced_cutover(args: argparse.Namespace, data_dir: Path) -> int:
                 f"--data-dir {shlex.quote(str(data_dir))}"
             )
     else:
+        if result["obstacles"]:
+            return _refuse_forced_cutover(args, result)
         if not dry_run:
-            if result["obstacles"]:
-                raise MigrateError("; ".join(result["obstacles"]))
             announce(result)
             result = send_with_retry(data_dir, "cutover", force=True, **options)
     if dry_run:

@@ -7,6 +7,7 @@ import argparse
 from pyetcd.command_line.option_types import Clamped, Duration, Integer, Size
 from pyetcd.command_line.parser import CommandParser
 from pyetcd.remote_cluster.connection_flags import add_connection_flags
+from pyetcd.server.datadir.revision_bump import CLOCK, Bump
 
 FENCES = ("auth", "nospace", "corrupt", "command", "none")
 MOVE_OPTIONS = ("seed", "prefix", "to_user", "to_cacert", "to_cert", "accept_renumbering", "accept_auth_differences")
@@ -216,11 +217,12 @@ def _add_cutover(group: CommandParser) -> None:
     )
     add(
         "--bump-revision",
-        type=int,
+        type=_bump,
         default=0,
-        metavar="N",
+        metavar="N|clock",
         help="With --force, increase the revision by N, so that new writes do not reuse the revisions of lost writes "
-        "(default: no increase). Requires --mark-compacted.",
+        "(default: no increase). 'clock' sets the revision to the Unix time multiplied by 10000, as in a restore. "
+        "Requires --mark-compacted.",
     )
     add(
         "--mark-compacted",
@@ -514,3 +516,10 @@ def _pause_and_lag_flags(parser: argparse.ArgumentParser, operation: str, primar
 def _limit(parser: argparse.ArgumentParser, flag: str, default: float, unit: str, text: str) -> None:
     kind = Duration(is_limit=True) if unit == "SECONDS" else Integer()
     parser.add_argument(flag, type=kind, default=default, metavar=unit, help=f"{text} (default: {default:g}).")
+
+
+def _bump(text: str) -> Bump:
+    try:
+        return CLOCK if text == CLOCK else int(text)
+    except ValueError:
+        raise argparse.ArgumentTypeError(f"expected a number or '{CLOCK}', got {text!r}") from None

@@ -19,6 +19,15 @@ from pyetcd.migrate.switch.preconditions import conditions_as_json, require_all
 from pyetcd.operations.config.raw_flag_values import FatalExit
 from pyetcd.operations.logs.logger import Level, Logger
 from pyetcd.server.datadir.classify import MIGRATE_KINDS, MOVE_KINDS, classify_directory
+from pyetcd.server.datadir.revision_bump import Bump, ClockBehind, clock_bump
+
+
+def resolve_bump(bump: Bump, report: dict[str, Any]) -> int:
+    """Return the value of --bump-revision as a number. ``report`` is the loss report of a forced cutover."""
+    try:
+        return bump if isinstance(bump, int) else clock_bump(report["revision"], report["source_revision"])
+    except ClockBehind as error:
+        raise MigrateError(str(error)) from None
 
 
 def promote_stopped_mirror(
@@ -27,7 +36,7 @@ def promote_stopped_mirror(
     *,
     dry_run: bool,
     assume_source_lost: bool = False,
-    bump_revision: int = 0,
+    bump_revision: Bump = 0,
 ) -> dict[str, Any]:
     """Force a cutover, so that the stopped pyetcd member in ``data_dir`` takes over from the source cluster.
 
@@ -57,7 +66,8 @@ def promote_stopped_mirror(
         require_all(conditions)
 
         def work(member: MirrorMember) -> dict[str, Any]:
-            report = loss_report(state_file, member.revision, bump=bump_revision)
+            bump = resolve_bump(bump_revision, loss_report(state_file, member.revision))
+            report = loss_report(state_file, member.revision, bump=bump)
             if dry_run:
                 return plan | report
             announce(plan | report)

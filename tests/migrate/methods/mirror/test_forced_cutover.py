@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import socket
+import time
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
@@ -232,3 +233,16 @@ def test_peer_ports_are_asked_if_the_members_share_one_client_url(probe, tmp_pat
         "pyetcd.migrate.switch.lost_source._connect", lambda url: probe if url == shared else Probe(Answer.LISTENING)
     )
     assert "m2:2380 is still listening" in source_condition(state).text
+
+
+@pytest.mark.all
+@pytest.mark.parametrize("is_running", [False, True])
+def test_clock_bump_sets_the_revision_to_the_time_of_the_promotion(source, mirror, is_running):
+    flags = "--bump-revision=clock", "--mark-compacted"
+    assert force(mirror, *flags, check=False)["exit_status"] == 1  # The source is still running.
+    if not is_running:
+        mirror.kill()
+    before = time.time_ns() // 100_000
+    report = force(mirror, "--assume-source-lost", *flags)
+    assert before <= report["bumped_revision"] <= time.time_ns() // 100_000
+    assert not is_running or Client(mirror.endpoint).revision() == report["bumped_revision"]
