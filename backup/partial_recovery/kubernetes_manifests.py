@@ -123,8 +123,8 @@ def skip_reason(archived: ArchivedObject, selected: Selected) -> str:
         return "the object was already being deleted at the selected point in time"
     if kind == ("", "Pod") and status.get("phase") in ("Succeeded", "Failed"):
         return "the Pod had finished, and would run again if it were recovered"
-    if is_finished_job(archived) and not custom_owners(archived, selected):
-        return "the Job had finished, and would run again if it were recovered"
+    if is_finished_job(archived) and _has_cron_job_owner(archived) and not custom_owners(archived, selected):
+        return "the Job had finished, and its CronJob does not run it again"
     if kind == ("coordination.k8s.io", "Lease"):
         return "a Kubernetes Lease does not need recovery, because its holder re-creates the Lease automatically"
     pods = [each["name"] for each in archived.owners if each.get("controller") and each["kind"] == "Pod"]
@@ -141,6 +141,10 @@ def skip_reason(archived: ArchivedObject, selected: Selected) -> str:
     ):
         return "Kubernetes creates the object again automatically"
     return ""
+
+
+def _has_cron_job_owner(job: ArchivedObject) -> bool:
+    return any(owner["kind"] == "CronJob" and owner["apiVersion"].startswith("batch/") for owner in job.owners)
 
 
 def _has_workload_owner(pod: ArchivedObject) -> bool:

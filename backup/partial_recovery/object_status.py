@@ -27,8 +27,7 @@ def restore_status(api: KubernetesAPI, archived: ArchivedObject, created: Object
             return restore_job_status(api, archived, current)
         if has_lasting_status(archived) and api.has_status_subresource(archived.id):
             return _restore_custom_status(api, archived, current)
-        restore_workload_status(api, archived, current)
-        return ""
+        return restore_workload_status(api, archived, current)
 
     return retry_conflicts(attempt)
 

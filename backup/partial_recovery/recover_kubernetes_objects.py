@@ -283,7 +283,7 @@ class ObjectRecovery:
         elif is_finished_job(archived):
             notes.append(PREVIEW)
         if is_finished_job(archived) and TTL in manifest["spec"]:
-            notes.append(f"the recovered Job omits {TTL}, so that its operator finds it")
+            notes.append(f"the recovered Job omits {TTL}, so that an operator or a deployment tool finds it")
         self._note_created(archived, is_marked=is_marked)
         return Action.CREATE, "; ".join(filter(None, notes))
 

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-import time
 from http import HTTPStatus
+
+from pyetcd.launch.polling import poll
 
 from ..kubernetes.protobuf_objects import Object
 from .kubernetes_api import APIRequestRejected, KubernetesAPI, ObjectID
@@ -14,7 +15,7 @@ CRON_JOB = ("batch", "CronJob")
 STATEFUL_SET = ("apps", "StatefulSet")
 DEPLOYMENT = ("apps", "Deployment")
 STATUS_ATTEMPTS = 5
-STATUS_SECONDS = 0.5
+CONTROLLER_SECONDS = 30.0
 
 
 def is_past_run(api: KubernetesAPI, job: ArchivedObject, selected: Selected) -> bool:
@@ -43,23 +44,39 @@ def needs_old_revision(api: KubernetesAPI, pod: ArchivedObject, selected: Select
     return api.get(owner.id) is None if current is None else marker_of(current) == pod.uid
 
 
-def restore_workload_status(api: KubernetesAPI, archived: ArchivedObject, current: Object) -> None:
-    """Restore a new CronJob's active Jobs or a new StatefulSet's current revision."""
+def restore_workload_status(api: KubernetesAPI, archived: ArchivedObject, current: Object) -> str:
+    """Restore a new CronJob's active Jobs or a new StatefulSet's current revision. Return a note, or ""."""
     status = archived.fields.get("status") or {}
     try:
         if group_kind(archived) == CRON_JOB and status.get("active"):
             jobs = (*_existing_jobs(api, status["active"]), *current.get("status", {}).get("active", ()))
             api.patch_status(current, {"active": list({each["uid"]: each for each in jobs}.values())})
         elif group_kind(archived) == STATEFUL_SET and _held_back_pods(archived):
-            for _ in range(STATUS_ATTEMPTS):
-                if current.get("status", {}).get("currentRevision") == status["currentRevision"]:
-                    break
-                api.patch_status(current, {"currentRevision": status["currentRevision"]})
-                time.sleep(STATUS_SECONDS)  # A controller pass that began earlier overwrites the status.
-                current = api.get(archived.id) or current
+            return _restore_current_revision(api, archived.id, current, status["currentRevision"])
     except APIRequestRejected as error:
         if error.status != HTTPStatus.FORBIDDEN:  # The built-in admin role may not write a status.
             raise
+    return ""
+
+
+def _restore_current_revision(api: KubernetesAPI, stateful_set: ObjectID, current: Object, revision: str) -> str:
+    """Write the current revision until the controller keeps it. A pass that began earlier overwrites the status."""
+
+    def observed() -> Object | None:
+        found = api.get(stateful_set)
+        return found if found and found.get("status", {}).get("observedGeneration") else None
+
+    for _ in range(STATUS_ATTEMPTS):
+        # Without an observed generation, the controller must write the status again, which shows what it has kept.
+        api.patch_status(current, {"currentRevision": revision, "observedGeneration": None})
+        found = poll(observed, CONTROLLER_SECONDS)
+        if found is None:
+            problem = f"the StatefulSet controller did not respond within {CONTROLLER_SECONDS:g} s"
+            break
+        if found["status"].get("currentRevision") == revision:
+            return ""
+        current, problem = found, "the StatefulSet controller keeps changing the status"
+    return f"{problem}; check that status.currentRevision is {revision}, or the Pods below the partition get updated"
 
 
 def _existing_jobs(api: KubernetesAPI, references: list[Object]) -> list[Object]:

@@ -82,6 +82,7 @@ class Shop:
             managers = metadata.pop("managedFields", ())
             metadata["managers"] = {m["manager"]: m["fieldsV1"] for m in managers if "kube-" not in m["manager"]}
             metadata.get("annotations", {}).pop("pv.kubernetes.io/bound-by-controller", None)
+        objects[str(FINISHED)]["spec"].pop("managedBy", None)
         del objects["Secret shop/token"]["data"]["token"]
         del objects["PersistentVolume data"]["spec"]["claimRef"]["resourceVersion"]
         text = json.dumps(objects)
@@ -158,7 +159,7 @@ def test_deleted_namespace_is_recovered_with_policies_first_and_can_be_applied_a
     assert not failed(outcomes)
     assert [each.action for each in outcomes if each.name.endswith("-scratch")] == ["skip"]
     shop.assert_recovered()
-    assert shop.api.get(FINISHED) is None
+    assert shop.api.get(FINISHED)["status"]["completionTime"]
     shop.apply()
 
 

@@ -181,6 +181,18 @@ def test_partitioned_stateful_set_keeps_the_old_revision_below_its_partition(nam
     assert not namespace.recover()
 
 
+def test_stateful_set_keeps_its_partition_if_a_late_controller_pass_overwrites_the_status(namespace, monkeypatch):
+    patch_status, patched = namespace.api.patch_status, []
+
+    def overwritten_once(current, status):
+        patched.append(status)
+        return patch_status(current, status | {"currentRevision": "late"} if len(patched) == 1 else status)
+
+    monkeypatch.setattr(namespace.api, "patch_status", overwritten_once)
+    test_partitioned_stateful_set_keeps_the_old_revision_below_its_partition(namespace)
+    assert len(patched) > 1
+
+
 def test_dry_run_reports_that_an_immutable_object_cannot_be_overwritten(namespace):
     settings = namespace.create("v1", "ConfigMap", data={"a": "old"})
     namespace.back_up()
@@ -409,7 +421,6 @@ def archive_finished_job(namespace, conditions=("SuccessCriteriaMet", "Complete"
 )
 def test_finished_job_of_a_custom_resource_is_recovered_as_finished(namespace, conditions, status, result):
     job = archive_finished_job(namespace, conditions, **status)
-    assert not namespace.recover("job")
     assert namespace.recover() == {"Database": "create", "Job": "create"}
     found = namespace.api.get(job)
     assert result in [each["type"] for each in found["status"]["conditions"]]

@@ -1,5 +1,7 @@
 """The objects that a recovery selects, their order, and the manifests that it sends."""
 
+import json
+
 import pytest
 from pyetcd.backup.errors import BackupError
 from pyetcd.backup.partial_recovery.kubernetes_manifests import (
@@ -108,10 +110,19 @@ def test_manifest_omits_server_assigned_fields():
     assert to_manifest(objects["w"])["status"] == {"size": 1}
 
 
-def test_recovery_skips_workload_owned_pods_and_finished_jobs():
-    status = {"conditions": [{"type": "Complete", "status": "True"}]}
-    objects = select(ObjectQuery("shop"), more={"jobs/shop/j": as_json("batch/v1", "Job", "j", "shop", status=status)})
-    assert [name for name, each in objects.items() if skip_reason(each, {})] == ["web-1-a", "j"]
+def finished_job(condition, *owners):
+    job = as_json("batch/v1", "Job", "j", "shop", status={"conditions": [{"type": condition, "status": "True"}]})
+    job = json.loads(job)
+    job["metadata"]["ownerReferences"] = [
+        {"apiVersion": "batch/v1", "kind": kind, "name": "c", "uid": "c", "controller": True} for kind in owners
+    ]
+    return {"jobs/shop/j": json.dumps(job).encode()}
+
+
+@pytest.mark.parametrize(("owners", "skipped"), [((), ["web-1-a"]), (("CronJob",), ["web-1-a", "j"])])
+def test_recovery_skips_workload_owned_pods_and_only_the_finished_jobs_of_a_cron_job(owners, skipped):
+    objects = select(ObjectQuery("shop"), more=finished_job("Complete", *owners))
+    assert [name for name, each in objects.items() if skip_reason(each, {})] == skipped
 
 
 def test_recovery_adjusts_observed_generation_to_the_new_generation_of_a_kubernetes_object():
@@ -133,9 +144,8 @@ def test_misspelled_kind_in_a_list_is_rejected():
 
 
 @pytest.mark.parametrize("condition", ["SuccessCriteriaMet", "FailureTarget"])
-def test_job_whose_result_is_decided_is_skipped_while_its_pods_terminate(condition):
-    job = as_json("batch/v1", "Job", "j", "shop", status={"conditions": [{"type": condition, "status": "True"}]})
-    assert "had finished" in skip_reason(select(ObjectQuery("shop"), more={"jobs/shop/j": job})["j"], {})
+def test_job_of_a_cron_job_whose_result_is_decided_is_skipped_while_its_pods_terminate(condition):
+    assert "had finished" in skip_reason(select(ObjectQuery("shop"), more=finished_job(condition, "CronJob"))["j"], {})
 
 
 @pytest.mark.parametrize(
