@@ -54,6 +54,18 @@ def send(client, endpoint, path, *args, original=ClusterClient._send):
     return response
 
 StateFile.commit_state, ClusterClient._send = commit, send
+try:
+    from pyetcd.migrate.engine.target_writer import TargetWriter
+    write_to_target = TargetWriter.send
+except (ImportError, AttributeError):  # Versions before 27b3ca18 send their writes through ClusterClient.
+    pass
+else:
+    def write(writer, path, request, *args):
+        response = write_to_target(writer, path, request, *args)
+        if b"k/0/0" in request.SerializeToString():
+            crash_at("write")
+        return response
+    TargetWriter.send = write
 sys.exit(main())
 """
 

@@ -35,6 +35,7 @@ RECORDED_COMMITS = (
     "7fdb9dd",
     "ec1356d",
     "cacbc3b",
+    "27b3ca18",
 )
 """The commits that users could have installed, and the commits between major changes."""
 MULTI_NODE_COMMITS = RECORDED_COMMITS[RECORDED_COMMITS.index("4289078") :]

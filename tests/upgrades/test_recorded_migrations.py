@@ -27,7 +27,7 @@ from tests.upgrades.record_moves import MOVES, move_of
 from tests.upstream_tools import require_raft_extension
 
 pytestmark = pytest.mark.all
-VERSIONS = ["7fdb9dd", "ec1356d", "cacbc3b"]
+VERSIONS = ["7fdb9dd", "ec1356d", "cacbc3b", "27b3ca18"]
 STATES = PHASES | CRASHES
 
 
@@ -107,7 +107,10 @@ def test_rolling_replacement_continues_from_each_state_file_of_an_earlier_versio
     [
         *product(["move-format-1"], ["reversing", "rolled-back"]),
         *(("move-routing" if each == "held" else "ec1356d-move", each) for each in MOVES),
-        *(pytest.param("cacbc3b-move", each, marks=() if each == "held" else pytest.mark.release) for each in MOVES),
+        *(
+            pytest.param(name, each, marks=() if each == "held" else pytest.mark.release)
+            for name, each in product(["cacbc3b-move", "27b3ca18-move"], MOVES)
+        ),
     ],
 )
 def test_recorded_move_resumes_and_completes(name, phase, tmp_path, monkeypatch):
