@@ -5,16 +5,17 @@ from contextlib import suppress
 import pytest
 
 from pyetcd import errors
-from pyetcd.client.core.auth import Login
+from pyetcd.client.core.auth import AuthTokenCache, Login
 from pyetcd.client.core.key_codec import Range
 from pyetcd.client.core.leases import ClientLease
 from pyetcd.client.core.lock_queue import Candidate
+from pyetcd.client.core.revocations import revoke_in_background
 from pyetcd.client.core.rpc_methods import AUTHENTICATE
 from pyetcd.client.core.transport import UNAVAILABLE, CallFailed, NotSent
 from pyetcd.client.core.watching import ResumingWatch
 from pyetcd.client.sync.coroutine_runner import run
 from pyetcd.pb import rpc_pb2 as rpc
-from tests.client.fake_transports import Member, Over, store
+from tests.client.fake_transports import Member, Over, Scripted, store
 
 REFUSED = NotSent(UNAVAILABLE, "a cannot be reached: certificate verify failed")
 REJECTED = CallFailed(16, "etcdserver: invalid auth token")
@@ -27,7 +28,6 @@ def refuse(name):
 
 def lapsed_lease(member):
     grant = ClientLease(member.space().session)
-    grant.repeats_revocation = True
     run(grant.open(10))
     member.clock += 11
     member.asked.clear()
@@ -81,13 +81,42 @@ def test_lease_is_revoked_once_even_after_its_countdown_has_ended():
     assert member.asked == ["LeaseRevoke"]
 
 
-def test_release_after_a_loss_returns_at_once_and_revokes_when_a_long_outage_ends():
-    grant = lapsed_lease(member := Member())
-    member.before, released_at = lambda name: member.clock < 600 and refuse(name), member.clock
-    run(grant.close())
-    assert member.clock == released_at
-    run(member.work.pop())
-    assert 600 <= member.clock < 603 and member.asked[-1] == "LeaseRevoke"
+def test_released_leases_share_one_short_wait_and_are_revoked_when_a_long_outage_ends():
+    member, waits, works = Member(), [], []
+    session = member.space().session
+    grants = [ClientLease(session) for _ in range(3)]
+    for number, grant in enumerate(grants, 1):
+        member.answers["LeaseGrant"] = rpc.LeaseGrantResponse(ID=number, TTL=10)
+        run(grant.open(10))
+
+    async def time_out(key, work, seconds):
+        waits.append(seconds)
+        works.append(work)
+        raise TimeoutError
+
+    member.clock, member.run_shared = 11, time_out
+    for grant in grants:
+        run(grant.close())
+    assert waits == [0.5]
+    del member.run_shared
+    member.before = lambda name: member.clock < 600 and refuse(name)
+    run(works[0]())
+    assert 600 <= member.clock < 603 and member.asked[-3:] == ["LeaseRevoke"] * 3
+
+
+def test_lease_is_revoked_if_it_is_released_while_the_previous_revocation_task_is_ending():
+    member, ending = Member(), set()
+    session = member.space().session
+
+    async def join_ending_task(key, work, seconds):
+        if key not in ending:
+            ending.add(key)
+            await work()
+
+    member.run_shared = join_ending_task
+    for lease in (1, 2):
+        run(revoke_in_background(session, lease, 0.0))
+    assert member.asked == ["LeaseRevoke"] * 2
 
 
 def test_release_after_a_loss_raises_no_error_if_the_server_rejects_the_revocation():
@@ -98,6 +127,26 @@ def test_release_after_a_loss_raises_no_error_if_the_server_rejects_the_revocati
     member.before = deny
     run(grant.close())
     assert member.asked == ["LeaseRevoke"] and not member.work
+
+
+def test_second_login_may_start_only_if_the_first_one_is_overdue():
+    def answer(target, path):
+        for transport.clock in (19, 21):  # Other requests arrive while the login is in flight.
+            with suppress(NotSent):
+                run(tokens.token("a", 5, None, False))
+        return TOKEN
+
+    async def run_first(key, work, seconds):
+        keys.append(key)
+        if len(keys) > 1:
+            raise TimeoutError
+        return await work()
+
+    transport, keys = Scripted(answer), []
+    transport.run_shared = run_first
+    tokens = AuthTokenCache(transport, Login("u", "p"), 5)
+    assert run(tokens.token("a", 5, None, False)) == "token"
+    assert keys[0] == keys[1] != keys[2]
 
 
 def test_watch_that_cannot_connect_names_the_cause():

@@ -10,12 +10,14 @@ from pyetcd.pb import rpc_pb2 as rpc
 
 from .argument_validation import validate_text
 from .failures import KNOWN, NO_RESPONSE
-from .probe import HANG_SECONDS, responds, token_hangs
+from .probe import token_hangs
 from .rpc_methods import AUTHENTICATE
 from .transport import DEADLINE_EXCEEDED, CallFailed, NotSent, Target, Transport
 
 MIN_LOGIN_TIMEOUT = 60.0
 """etcd also completes abandoned logins. Repeating a slow login would keep a restarted server overloaded."""
+SECOND_LOGIN_SECONDS = 20.0
+"""After this time, one more login may run beside the first, which a proxy may have sent to a frozen member."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,7 +54,7 @@ class AuthTokenCache:
         self._token: str | None = None
         self._suspect: str | None = None
         self._responsive_endpoint: str | None = None
-        self._logging_in_at: str | None = None
+        self._login_began: dict[str, float] = {}  # by endpoint, for the logins in flight
 
     @property
     def has_user(self) -> bool:
@@ -71,23 +73,15 @@ class AuthTokenCache:
             return ""
         if token is not None and token not in (rejected_token, self._suspect):
             return token
-        deadline = self._transport.now() + seconds
+        work = partial(self._log_in, login, Target(endpoint, "", self._timeout, background), rejected_token)
+        now = self._transport.now()
+        is_overdue = now > self._login_began.get(endpoint, now) + SECOND_LOGIN_SECONDS
         try:
-            endpoint = await self._login_endpoint(endpoint, seconds)
-            work = partial(self._log_in, login, Target(endpoint, "", self._timeout, background), rejected_token)
-            return await self._transport.run_shared(("login", endpoint), work, deadline - self._transport.now())
+            return await self._transport.run_shared(("login", endpoint, is_overdue), work, seconds)
         except TimeoutError:
             raise NotSent(
                 DEADLINE_EXCEEDED, f"{endpoint} did not respond to the authentication request within {seconds:.3g} s"
             ) from None
-
-    async def _login_endpoint(self, endpoint: str, seconds: float) -> str:
-        """Return the member whose login is in flight if that member is only slow, and otherwise ``endpoint``."""
-        other = self._logging_in_at
-        if other is None or other == endpoint:
-            return endpoint
-        probe = partial(responds, self._transport, other, min(seconds / 4, HANG_SECONDS))
-        return other if await self._transport.run_shared(("probe", other), probe, seconds) else endpoint
 
     def suspect(self, token: str | None) -> None:
         """Test ``token`` before its next use, because a request has timed out, and may have reached another cluster."""
@@ -111,7 +105,7 @@ class AuthTokenCache:
 
     async def _authenticate(self, login: Login, target: Target) -> str:
         request = rpc.AuthenticateRequest(name=login.user, password=login.password).SerializeToString()
-        self._logging_in_at = target.endpoint
+        self._login_began.setdefault(target.endpoint, self._transport.now())
         try:
             return AUTHENTICATE.parse(await self._transport.call(target, AUTHENTICATE.path, request)).token
         except CallFailed as failure:
@@ -121,5 +115,4 @@ class AuthTokenCache:
                 raise NotSent(failure.code, failure.text) from None
             raise
         finally:
-            if self._logging_in_at == target.endpoint:
-                self._logging_in_at = None
+            self._login_began.pop(target.endpoint, None)

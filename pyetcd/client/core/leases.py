@@ -12,6 +12,7 @@ from pyetcd.pb import rpc_pb2 as rpc
 from .argument_validation import validate_int
 from .backoff import backoff_delays
 from .failures import ClientClosed, LeaseLost, NotHeld
+from .revocations import revoke_in_background
 from .rpc_methods import GRANT, KEEP_ALIVE, REVOKE
 from .session import PAUSE, Session
 from .transport import Task
@@ -19,6 +20,7 @@ from .transport import Task
 MIN_RENEWAL_TIMEOUT = 0.2  # minimum timeout in seconds for renewing a lease that has almost expired
 MAX_OVERRUN = 2 * PAUSE  # seconds by which a request can exceed its timeout, with a last login and a last attempt
 REVOKE_TIMEOUT = 2.0  # timeout in seconds for revoking a lease, which otherwise expires
+LAPSED_REVOKE_WAIT = 0.5  # enough seconds for a login and a revocation before the program closes its client
 
 
 def require_granted(grant: ClientLease | None) -> ClientLease:
@@ -183,23 +185,12 @@ class ClientLease:
             raise
 
     async def _revoke(self, left: float) -> None:
-        """If ``left`` is 0, the caller waits for only one short attempt, and gets no error."""
+        if not left:  # The lease has probably expired, so the caller gets no error, and hardly waits.
+            return await revoke_in_background(self._session, self.id, LAPSED_REVOKE_WAIT)
         request = rpc.LeaseRevokeRequest(ID=self.id)
         try:
-            await self._session.call(REVOKE, request, timeout=min(left, REVOKE_TIMEOUT), background=not left)
+            with suppress(errors.LeaseNotFound, ClientClosed):
+                await self._session.call(REVOKE, request, timeout=min(left, REVOKE_TIMEOUT))
         except errors.Unavailable:
             if self.repeats_revocation:
-                self._session.transport.start(self._revoke_after_outage(request))
-        except errors.EtcdError as error:
-            if left and not isinstance(error, errors.LeaseNotFound | ClientClosed):
-                raise
-
-    async def _revoke_after_outage(self, request: rpc.LeaseRevokeRequest) -> None:
-        """Retry for as long as the outage lasts, because the lease gets its full TTL again afterward."""
-        transport = self._session.transport
-        with suppress(errors.EtcdError):
-            for pause in backoff_delays(transport.random):
-                with suppress(errors.Unavailable):
-                    await self._session.call(REVOKE, request, timeout=self.ttl, wait_for_ready=True, background=True)
-                    return
-                await transport.pause(pause)
+                await revoke_in_background(self._session, self.id, 0.0)

@@ -14,15 +14,6 @@ HANG_SECONDS = 0.5
 HANG_FACTOR = 4  # A hanging token takes at least this many times as long as a request without a token.
 
 
-async def responds(transport: Transport, endpoint: str, timeout: float) -> bool:
-    """Return whether ``endpoint`` responds within ``timeout`` seconds. Rejecting the probe counts as a response."""
-    try:
-        await transport.call(Target(endpoint, "", timeout, background=True), RANGE.path, ANY_KEY)
-    except CallFailed as failure:
-        return failure.code not in NO_RESPONSE
-    return True
-
-
 async def token_hangs(transport: Transport, endpoint: str, token: str, has_responded: bool) -> bool:
     """Return whether ``endpoint`` leaves a probe with ``token`` unanswered, between two prompt responses without it.
 

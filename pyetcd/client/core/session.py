@@ -43,6 +43,7 @@ class Session:
         self.endpoints = list(endpoints)
         self.timeout = timeout
         self.unused_locks = UnusedLocks(transport.now, caller)
+        self.pending_revocations: list[int] = []  # lease IDs; see ``revoke_in_background``
         self._tokens = AuthTokenCache(transport, login, timeout)
         self._current = 0
         self._proxies: set[str] = set()  # the endpoints that cancel a half-closed stream

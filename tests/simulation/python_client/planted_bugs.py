@@ -12,13 +12,12 @@ from pyetcd.client.core.lock_queue import Candidate
 
 
 class PlantedBug(NamedTuple):
-    """``symptom`` is part of the violation, and ``members`` is the size of the cluster that shows it."""
+    """``symptom`` is part of the violation that a single node shows."""
 
     owner: object
     attribute: str
     replacement: object
     symptom: str
-    members: int = 1
     first_seed: int = 1  # A later start only shortens the search.
 
     def planted(self):
@@ -32,10 +31,6 @@ async def _revoke_only_before_the_countdown_ends(lease, left, revoke=ClientLease
 
 def _until_after_the_expiry(lease):
     return max(lease.left, leases.MIN_RENEWAL_TIMEOUT) if lease.left else 0.0
-
-
-async def _log_in_at_the_current_endpoint(cache, endpoint, seconds):
-    return endpoint
 
 
 BUGS = {
@@ -58,8 +53,5 @@ BUGS = {
     ),
     "registration-returns-late": PlantedBug(
         service_registration, "delay_after", lambda error, delays: next(delays), "the registry has"
-    ),
-    "slow-login-is-repeated-on-each-member": PlantedBug(
-        AuthTokenCache, "_login_endpoint", _log_in_at_the_current_endpoint, "logged in", members=3, first_seed=14
     ),
 }

@@ -161,11 +161,13 @@ class World:
         self._log(f"TTL {self._ttl} s, " + (f"logins of {self._login_seconds} s" if self._has_passwords else "no auth"))
         for each in cluster.endpoints:
             each.login_seconds = self._login_seconds
+        is_slow = self._login_seconds > 0.05
         for number in range(1, OUTAGES + 1):
             outage = random.choice(SINGLE_NODE_OUTAGES if len(cluster.endpoints) == 1 else CLUSTER_OUTAGES)
             seconds = random.uniform(0.0, 3 * self._ttl)
             self._log(f"{outage.__name__} for {seconds:.3f} s")
-            self._allowed_logins += await outage(self, seconds)
+            # A client cannot tell a slow login from a lost one, so it also tries the other members.
+            self._allowed_logins += await outage(self, seconds) * (len(cluster.endpoints) if is_slow else 1)
             await self._until_healthy()
             if number < OUTAGES and random.random() < 0.25:  # The next outage interrupts the recovery.
                 await asyncio.sleep(random.uniform(0.0, 3.0))

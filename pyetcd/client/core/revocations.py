@@ -1,0 +1,46 @@
+"""Revoke the leases that a program has given up, when the cluster responds again.
+
+A restart gives every lease its full TTL, so the next holder of a lock would otherwise wait for that long.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from functools import partial
+
+from pyetcd import errors
+from pyetcd.pb import rpc_pb2 as rpc
+
+from .backoff import backoff_delays
+from .failures import ClientClosed
+from .rpc_methods import REVOKE
+from .session import Session
+
+ATTEMPT_SECONDS = 5.0
+
+
+async def revoke_in_background(session: Session, lease: int, wait: float) -> None:
+    """Queue a revocation for the client's one task that sends them. That task retries for as long as an outage lasts.
+
+    Wait up to ``wait`` seconds for the revocation, unless earlier revocations are still waiting.
+    """
+    session.pending_revocations.append(lease)
+    if session.pending_revocations[:1] == [lease]:  # Otherwise, the task for an earlier lease continues with this one.
+        with suppress(TimeoutError, ClientClosed):
+            # The key has the lease, because the previous task may have seen an empty queue without having ended yet.
+            await session.transport.run_shared(("revoke", lease), partial(_revoke_pending, session), wait)
+
+
+async def _revoke_pending(session: Session) -> None:
+    pending, delays = session.pending_revocations, backoff_delays(session.transport.random)
+    while first := pending[:1]:
+        request = rpc.LeaseRevokeRequest(ID=first[0])
+        try:
+            await session.call(REVOKE, request, timeout=ATTEMPT_SECONDS, wait_for_ready=True, background=True)
+        except errors.Unavailable:
+            await session.transport.pause(next(delays))
+            continue
+        except errors.EtcdError:
+            """The lease is gone, or it expires because the client may not revoke it."""
+        with suppress(ValueError):  # Two threads can briefly work on the queue.
+            pending.remove(request.ID)
