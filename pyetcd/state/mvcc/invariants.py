@@ -69,11 +69,11 @@ def _check_backend(index: Index) -> None:
     """
     known = {rev: key for key, revs in index.history.revs.items() for rev in revs}
     known |= {rev: key for key, _, rev in index.live.items()}
+    known |= dict.fromkeys(index.bump_rows.revs, b"")
     for raw_keys, bodies in scan_columns(index.backend, Bucket.KEY, 1000):
         for raw, body in zip(raw_keys, bodies, strict=True):
-            if body:  # restores leave a blank record
-                rev = from_key(raw)
-                assert rev in known
-                key = known.pop(rev)
-                assert not rev & TOMBSTONE or body == encode_tombstone(key)
+            rev = from_key(raw)
+            assert rev in known
+            key = known.pop(rev)
+            assert not rev & TOMBSTONE or body == encode_tombstone(key)
     assert not known
