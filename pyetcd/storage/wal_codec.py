@@ -58,6 +58,11 @@ def length_field(size: int) -> bytes:
 _COMMON: Final = 4096
 _ENTRY_HEADS: Final = [length_field(size) + b"\x08\x02\x10" for size in range(_COMMON)]
 _STATE_HEADS: Final = [length_field(size) + b"\x08\x03\x10" for size in range(64)]
+_KINDS_AND_SIZES: Final = {
+    heads[size]: (kind, size)
+    for kind, heads in ((RecordType.ENTRY.value, _ENTRY_HEADS), (RecordType.STATE.value, _STATE_HEADS))
+    for size in range(11, len(heads))
+}
 _PADS: Final = [bytes(-size & 7) for size in range(8)]
 
 
@@ -162,7 +167,7 @@ class RecordDecoder:
         Return None if the decoder has reached the end of the file or the file's zero-filled, preallocated space.
         """
         data, offset = self.data, self.offset
-        if offset and (record := self._decode_entry_fast(data, offset)):
+        if offset and (record := self._decode_fast(data, offset)):
             return record
         field = int.from_bytes(data[offset : offset + 8], "little")
         if offset >= len(data) or (field == 0 and offset + 8 <= len(data)):
@@ -178,17 +183,16 @@ class RecordDecoder:
         self.offset = end
         return record
 
-    def _decode_entry_fast(self, data: Bytes, offset: int) -> WalRecord | None:
-        """Try to decode the WAL record at ``offset`` on a fast path, which handles only log entries of typical size.
+    def _decode_fast(self, data: Bytes, offset: int) -> WalRecord | None:
+        """Try to decode the WAL record at ``offset`` on a fast path, which handles hard states and typical entries.
 
         The fast path exists because a restart reads hundreds of thousands of entries. Return None if the fast path does
         not apply. The record may still be valid in that case, and the caller must decode it on the general path.
         """
-        head = data[offset : offset + 11]
-        size = int.from_bytes(head[:2], "little")
+        kind, size = _KINDS_AND_SIZES.get(data[offset : offset + 11], (0, 0))
         start = offset + 8
         end = start + size + (-size & 7)
-        if self.crc is None or not 10 < size < _COMMON or head != _ENTRY_HEADS[size] or end > len(data):
+        if self.crc is None or not kind or end > len(data):
             return None
         at = start + 10 if data[start + 9] < 128 else start + 11
         body = data[at : start + size]
@@ -199,7 +203,7 @@ class RecordDecoder:
             return None
         self.crc = crc
         self.offset = end
-        return WalRecord(RecordType.ENTRY, crc, body, end)
+        return WalRecord(kind, crc, body, end)
 
     def _decode_and_verify(self, offset: int, start: int, stop: int, end: int) -> WalRecord:
         try:

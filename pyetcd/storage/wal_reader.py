@@ -24,9 +24,10 @@ from pyetcd.consensus.raft.wal_records import (
     decode_conf_state,
     decode_entry,
     decode_hard_state,
+    encode_hard_state,
     with_min_term,
 )
-from pyetcd.pb.varint import fields, varint
+from pyetcd.pb.varint import checked_varint, fields, varint
 from pyetcd.storage.directory_handle import resolve_fd_paths
 from pyetcd.storage.wal_codec import BadRecord, RecordDecoder, RecordType
 from pyetcd.storage.wal_segment_reader import read_segment
@@ -210,6 +211,7 @@ class LogReplay:
         self._terms: list[tuple[int, int]] = []  # first index and term of each run of entries with the same term
         self._discarded_to = 0  # the highest index that a snapshot record has discarded
         self._earlier: deque[Entry] = deque(maxlen=EARLIER_ENTRIES)
+        self._before_commit = b""  # the encoding of the last hard state, up to its commit index
 
     def add_record(self, kind: int, data: bytes) -> None:
         """Add the next record.  Raises ValueError if the record contradicts an earlier record."""
@@ -217,10 +219,7 @@ class LogReplay:
         if kind == RecordType.ENTRY:
             self._add_entry(data)
         elif kind == RecordType.STATE:
-            state = decode_hard_state(data)
-            if state.term < contents.hard_state.term:
-                raise ValueError(f"the term decreases from {contents.hard_state.term} to {state.term}")
-            contents.hard_state = state
+            self._add_hard_state(data)
         elif kind == RecordType.METADATA:
             if contents.metadata and contents.metadata != data:
                 raise ValueError("the metadata differs from the previous segment's metadata")
@@ -261,6 +260,21 @@ class LogReplay:
             and contents.hard_state.commit <= snapshot.index == contents.base_index
             and contents.entries[-1].term < snapshot.term
         )
+
+    def _add_hard_state(self, data: bytes) -> None:
+        # Fast path: with one client, a hard state follows every entry, and only its commit index changes.
+        contents, prefix = self.contents, self._before_commit
+        term, vote, _ = contents.hard_state
+        if prefix and data.startswith(prefix):
+            commit, end = checked_varint(data, len(prefix))
+            if end == len(data):
+                contents.hard_state = HardState(term, vote, commit)
+                return
+        state = decode_hard_state(data)
+        if state.term < term:
+            raise ValueError(f"the term decreases from {term} to {state.term}")
+        contents.hard_state = state
+        self._before_commit = encode_hard_state(HardState(state.term, state.vote, 0))[:-1]
 
     def _add_entry(self, data: bytes) -> None:
         """Decode an entry record and add the entry to the log."""

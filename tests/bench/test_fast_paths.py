@@ -195,7 +195,7 @@ def read_bytes(path: str) -> bytes:
 
 
 class PlainDecoder(RecordDecoder):
-    def _decode_entry_fast(self, data: object, offset: int) -> None:
+    def _decode_fast(self, data: object, offset: int) -> None:
         return None
 
 

@@ -123,6 +123,20 @@ def test_replay_returns_every_entry_after_the_requested_index(after: int, shapes
     assert (contents.last_index, contents.last_term) == (batch[-1].index, batch[-1].term)
 
 
+@given(st.lists(st.tuples(st.booleans(), st.sampled_from([0, 1, 1 << 63]), st.integers(0, (1 << 64) - 1)), min_size=1))
+@settings(deadline=None)
+def test_replay_keeps_each_hard_state_whichever_fields_change(shapes: list[tuple[bool, int, int]]) -> None:
+    encoder, term, states = RecordEncoder(), 126, []
+    for next_term, vote, commit in shapes:
+        term += next_term
+        states.append(HardState(term, vote, commit))
+    data = encoder.record(RecordType.CRC) + b"".join(encoder.hard_state(*each) for each in states)
+    replay = LogReplay(WalContents([]), 0)
+    for record, state in zip(records(data)[1:], states, strict=True):
+        replay.add_record(record.type, record.data)
+        assert replay.contents.hard_state == state
+
+
 def test_record_truncated_at_any_byte_is_reported_as_torn() -> None:
     data, start = sample()
     for cut in range(start + 1, len(data)):
