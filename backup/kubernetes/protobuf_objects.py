@@ -34,6 +34,10 @@ MAGIC = b"k8s\0"
 MAX_DEPTH = 50
 UNKNOWN_KIND = {"1": ["metadata", "meta/v1.ObjectMeta", False]}
 """The fields that every kind has."""
+ZERO, EMPTY = " (false or 0)", " (empty)"
+"""The suffixes of the paths of unknown fields that have such a value."""
+REMOVED_FIELDS = {("meta/v1.ObjectMeta", 15), ("networking/v1.NetworkPolicy", 3)}
+"""``clusterName`` and ``status``, which older Kubernetes versions store as empty values in every object."""
 
 Object = dict[str, Any]
 
@@ -52,15 +56,21 @@ def decode_object(value: bytes, *, keep_unknown: bool = False) -> DecodedObject:
     37``. Raises ValueError if the value is not a valid object.
     """
     try:
-        envelope = dict(_wire_fields(value.removeprefix(MAGIC)))
-        header = dict(_wire_fields(envelope[1]))
-        version, kind = _text(header[1]), _text(header[2])
-        schema = _schemas()["messages"].get(_schemas()["kinds"].get(f"{version} {kind}"), UNKNOWN_KIND)
-        decoder = _Decoder(keep_unknown)
-        fields = decoder.message(schema, envelope.get(2, b""), ())
+        version, kind = read_type(value)
+        decoder, data = _Decoder(keep_unknown), dict(_wire_fields(value.removeprefix(MAGIC))).get(2, b"")
+        fields = decoder.message(_schemas()["kinds"].get(f"{version} {kind}", ""), data, ())
     except (DecodeError, TypeError, LookupError, AttributeError, OverflowError, RecursionError) as error:
         raise ValueError("the value is not a valid Kubernetes object") from error
     return DecodedObject({"apiVersion": version, "kind": kind, **fields}, decoder.unknown)
+
+
+def read_type(value: bytes) -> tuple[str, str]:
+    """Return the API version and the kind of a protobuf object. Raises ValueError if the value is not valid."""
+    try:
+        header = dict(_wire_fields(dict(_wire_fields(value.removeprefix(MAGIC)))[1]))
+        return _text(header[1]), _text(header[2])
+    except (DecodeError, TypeError, LookupError, AttributeError) as error:
+        raise ValueError("the value is not a valid Kubernetes object") from error
 
 
 def has_deletion_timestamp(value: bytes) -> bool:
@@ -85,11 +95,13 @@ class _Decoder:
         self.unknown: list[str] = []
         self._keep_unknown = keep_unknown
 
-    def message(self, schema: dict[str, list[Any]], data: bytes, path: tuple[str, ...]) -> Object:
+    def message(self, message_name: str, data: bytes, path: tuple[str, ...]) -> Object:
+        schema = _schemas()["messages"].get(message_name, UNKNOWN_KIND)
         result: Object = {}
         for number, raw in _wire_fields(data):
             if str(number) not in schema:
-                self._add_unknown(result, f"field {number}", raw, path)
+                if raw or (message_name, number) not in REMOVED_FIELDS:
+                    self._add_unknown(result, f"field {number}", raw, path)
                 continue
             name, kind, omits_zero = schema[str(number)]
             below = (*path, name) if name else path
@@ -109,16 +121,14 @@ class _Decoder:
             return _SCALARS[kind](raw or (0 if kind in ("int", "bool") else b""))
         if kind in _WRAPPERS:
             return _WRAPPERS[kind](_wire_fields(raw))
-        return self.message(_schemas()["messages"][kind], raw, path)
+        return self.message(kind, raw, path)
 
     def _add_unknown(self, result: Object, name: str, raw: Any, path: tuple[str, ...]) -> None:
         """Record a protobuf field that the schemas do not describe, such as a field of a newer Kubernetes version.
 
-        The field is ignored if its value is zero or empty, because Kubernetes encodes unset fields with such values.
+        Without a schema, an unset field looks the same as an explicit ``false`` or ``{}``, so both are recorded.
         """
-        if not raw:
-            return
-        self.unknown.append(".".join((*path, name)))
+        self.unknown.append(".".join((*path, name)) + ("" if raw else ZERO if raw == 0 else EMPTY))
         if self._keep_unknown:
             _add_repeatable(result, name, _guess_value(raw, len(path)))
 

@@ -18,7 +18,7 @@ from ..kubernetes.compression import decompress
 from ..kubernetes.encryption import EncryptionKeys, decrypt
 from ..kubernetes.key_layout import CLAIMS, DEFINITIONS, IGNORED, NAMESPACES, SYSTEM_NAMESPACE, VOLUMES
 from ..kubernetes.object_format import is_object
-from ..kubernetes.protobuf_objects import MAGIC, Object, decode_object
+from ..kubernetes.protobuf_objects import EMPTY, MAGIC, ZERO, Object, decode_object
 from ..value_format import format_key
 from .claim_users import generated_claims, mounted_claims
 from .kind_names import Aliases, aliases_of, names_kind
@@ -242,7 +242,7 @@ class ObjectSelector:
 def _parse(value: bytes) -> ArchivedObject:
     """Decode a Kubernetes object from its value in etcd.
 
-    Raises ValueError if the value is not a Kubernetes object, or if pyetcd has no schema for a top-level field.
+    Raises ValueError if the value is not a Kubernetes object, or if a nonempty top-level field has no schema.
     """
     value = decompress(value)
     try:
@@ -251,7 +251,7 @@ def _parse(value: bytes) -> ArchivedObject:
         fields, unknown = None, []
     if fields is None or not is_object(fields):
         raise ValueError("the value is not a Kubernetes object in protobuf or JSON format")
-    if any("." not in path for path in unknown):
+    if any("." not in path and not path.endswith((ZERO, EMPTY)) for path in unknown):
         raise ValueError(
             f"cannot decode the object, because pyetcd has no schema for {fields['kind']} in {fields['apiVersion']}"
         )

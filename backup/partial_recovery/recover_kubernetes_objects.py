@@ -363,7 +363,8 @@ class ObjectRecovery:
                 return Action.SKIP, "the Job had finished, and a Job with another spec now has its name"
             changes = {}  # Admission changed the Pod template, which is immutable and is never used.
         is_written = changes and (is_generated or self._overwrite)
-        notes = [paths and f"the object differed in {paths}", _describe_unknown_fields(archived)]
+        omitted = _describe_unknown_fields(archived)
+        notes = [paths and f"the object differed in {paths}", omitted]
         if is_written and any(path[0] == "spec" for path in changes) and (held := self._held.claim_reason(archived)):
             return Action.FAIL, held  # The change could scale up a workload that the user has stopped.
         if is_written:
@@ -376,11 +377,11 @@ class ObjectRecovery:
                 if not self._dry_run or error.status in (HTTPStatus.UNPROCESSABLE_ENTITY, HTTPStatus.CONFLICT):
                     raise
         if is_generated and not (changes or marker):
-            return Action.CREATE, ""
+            return Action.CREATE, omitted
         if marker == archived.uid:
             self._note_created(archived)
             earlier = "" if is_generated else "an earlier, interrupted recovery already created the object"
-            return Action.CREATE, "; ".join(filter(None, (earlier, self._restore_status(archived, current))))
+            return Action.CREATE, "; ".join(filter(None, (earlier, omitted, self._restore_status(archived, current))))
         if is_written or (marker == OVERWRITTEN and not changes):
             self._unfinished.append(archived)
             return Action.OVERWRITE, "; ".join(filter(None, notes))
@@ -433,5 +434,5 @@ def _marked(manifest: Object, marker: str) -> Object:
 
 
 def _describe_unknown_fields(archived: ArchivedObject) -> str:
-    names = ", ".join(archived.unknown_fields)
+    names = ", ".join(dict.fromkeys(archived.unknown_fields))
     return names and f"the recovered object omits fields that this version of pyetcd cannot decode: {names}"

@@ -31,9 +31,19 @@ def test_deployment_is_shown_with_field_names_and_without_managed_fields():
 
 
 def test_unknown_field_in_a_kubernetes_object_is_reported_by_its_protobuf_field_number():
-    value = as_protobuf("apps/v1", "Deployment", METADATA, (2, message((900, "new"), (901, ""))))
+    value = as_protobuf("apps/v1", "Deployment", METADATA, (2, message((900, "new"))))
     assert "  field 900: new" in format_value(b"key", value)
     assert decode_object(value).unknown == ["spec.field 900"]
+
+
+def test_unknown_field_that_is_false_or_empty_is_reported():
+    value = as_protobuf("v1", "Pod", METADATA, (2, message((2, message((900, 0))), (901, ""))))
+    assert decode_object(value).unknown == ["spec.containers.field 900 (false or 0)", "spec.field 901 (empty)"]
+
+
+def test_empty_fields_that_kubernetes_has_removed_are_not_reported():
+    value = as_protobuf("networking.k8s.io/v1", "NetworkPolicy", (1, message((1, "web"), (15, ""))), (3, ""))
+    assert decode_object(value).unknown == []
 
 
 def test_unknown_kubernetes_kind_is_shown_with_its_metadata_and_protobuf_field_numbers():
