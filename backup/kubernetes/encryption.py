@@ -12,9 +12,8 @@ from cryptography.hazmat.primitives.padding import PKCS7
 from pyetcd.go_compat.yaml import parse_yaml
 
 from ..errors import BackupError
+from .object_format import ENCRYPTED
 
-ENCRYPTED = b"k8s:enc:"
-"""An encrypted value has the form ``k8s:enc:PROVIDER:v1:KEY_NAME:DATA``."""
 PROVIDERS = ("aescbc", "aesgcm", "secretbox")
 
 EncryptionKeys = list[tuple[bytes, bytes]]

@@ -8,6 +8,8 @@ import yaml
 
 from .protobuf_objects import Object
 
+ENCRYPTED = b"k8s:enc:"
+"""An encrypted value has the form ``k8s:enc:PROVIDER:v1:KEY_NAME:DATA``."""
 LINE_WIDTH = 1 << 30
 """Long lines are not folded, so that a changed value is one line in a diff."""
 

@@ -23,6 +23,7 @@ from .archive_queries import ArchivePosition, ArchiveView
 from .histogram import count_revisions
 from .key_history import ChangeFinder, KeyVersion, QueryTimeout
 from .key_listing import PAGE_SIZE, SLASH, ListingRow, keys_at, keys_changed
+from .recovery_hints import RecoveryHints
 
 T = TypeVar("T")
 VERSIONS_PAGE = 50
@@ -47,6 +48,7 @@ class ArchiveAPI:
         self._options = options
         self._view = view
         self._finder = finder
+        self._hints = RecoveryHints(view, finder)
         self._lock = Lock()
 
     def handle(self, handler: Callable[[Params], T], params: Params) -> T:
@@ -113,14 +115,17 @@ class ArchiveAPI:
 
     def _describe_position(self, position: ArchivePosition, timestamp: int | None, gap: Gap | None) -> dict[str, Any]:
         changed_at, has_exact_time = self._view.timestamp_of(position)
-        option = f" --timeline {position.timeline}" if self._view.archive.catalog.newest_timeline > 1 else ""
         return {
             **{"step": position.number, "revision": position.revision, "since": changed_at, "is_dated": has_exact_time},
             "at": max(changed_at if timestamp is None else timestamp, min(each.since for each in self._view.ranges)),
             "gap": _gap(gap) if gap else None,
-            "words": f"--revision {position.revision}{option}",
+            "words": self._revision_options(position),
             "is_read": True,
         }
+
+    def _revision_options(self, position: ArchivePosition) -> str:
+        option = f" --timeline {position.timeline}" if self._view.archive.catalog.newest_timeline > 1 else ""
+        return f"--revision {position.revision}{option}"
 
     def keys(self, params: Params) -> dict[str, Any]:
         """Return one page of the key listing at the requested revision (see ``_select_position``).
@@ -169,7 +174,8 @@ class ArchiveAPI:
         - ``skip``: The number of deletions to omit from the start.
         - ``prefix`` and ``text``: Include only keys that start with this prefix and contain this text.
 
-        The ``before`` field of each result is the position just before the deletion, in the same format as ``step``.
+        The ``before`` field of each result is the last position that recovers the key or its Kubernetes object, in the
+        same format as ``step``. The field is 0 if the archive has no such position.
         """
         position, skip = self._parse_position(params["step"]), max(0, int(params.get("skip") or 0))
         text, prefix = params.get("text", "").encode(), _decode_key(params.get("prefix", ""))
@@ -181,10 +187,27 @@ class ArchiveAPI:
             "deletions": [
                 _version(each)
                 | {"name": format_key(each.key), "key": _encode_key(each.key)}
-                | {"before": each.position._replace(revision=each.position.revision - 1).number}
-                for each in found
+                | {"before": ArchivePosition(hint.timeline, hint.revision).number if hint.revision else 0}
+                for each, hint in zip(found, self._hints.for_deletions(found), strict=True)
             ],
             "is_more": following is not None,
+        }
+
+    def recovery(self, params: Params) -> dict[str, Any]:
+        """Return the options of ``backup recover`` for ``key``, or else for ``prefix``, at or before ``step``.
+
+        The ``options`` field is empty if no revision recovers the key. The ``note`` field then gives the reason.
+        """
+        position, key = self._parse_position(params["step"]), _decode_key(params.get("key", ""))
+        prefix = _decode_key(params.get("prefix", ""))
+        hint = self._hints.for_key(key, position) if key else self._hints.for_prefix(prefix, position)
+        suggested = ArchivePosition(hint.timeline, hint.revision)
+        target = f"{hint.object_options} --kubeconfig FILE" if hint.object_options else "--prefix PREFIX --to URL"
+        earlier = "" if suggested == position else "the command uses the last revision before the deletion began"
+        return {
+            "options": f"{self._revision_options(suggested)} {target}" if hint.revision else "",
+            "is_kubernetes": bool(hint.object_options),
+            "note": hint.note or earlier,
         }
 
     # -- history of one key ------------------------------------------------------------------------------------------

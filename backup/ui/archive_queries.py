@@ -85,7 +85,7 @@ class ArchiveView:
 
     def __init__(self, storage: Storage, read_rows: RowReader) -> None:
         self._storage = storage
-        self._read_rows = read_rows
+        self.read_rows = read_rows
         self._indexes: OrderedDict[str, KeyIndex] = OrderedDict()
         self._index_bytes = 0
         self._keyspaces: OrderedDict[ArchivePosition, Keyspace] = OrderedDict()
@@ -117,7 +117,7 @@ class ArchiveView:
     def index(self, file: BaseSnapshot | ChangeFile) -> KeyIndex:
         """Return the index of a file. If the archive has no index for the file, the whole file is read."""
         if file.name not in self._indexes:
-            found = read_index(self.archive, file) or build_index(self.archive, file, self._read_rows)
+            found = read_index(self.archive, file) or build_index(self.archive, file, self.read_rows)
             self._index_bytes += len(found.data)
             while self._indexes and self._index_bytes > CACHED_INDEX_BYTES:
                 self._index_bytes -= len(self._indexes.popitem(last=False)[1].data)

@@ -95,7 +95,7 @@ const draw = latest(async () => {
   drawMoment();
   rows = result.entries;
   drawKeys(result);
-  if (key) await drawKey();
+  await Promise.all([key && drawKey(), drawRecovery()]);
 }, problem);
 function drawMoment() {
   $('moment').value = place.at;
@@ -111,7 +111,18 @@ function drawMoment() {
   const name = `${quoted(line.name)}${line.options}`;
   command('serve', `pyetcd backup serve ${name} ${place.words}`);
   command('restore', `pyetcd backup restore ${name} ${place.words} --output before.db --bump-revision clock --mark-compacted`);
-  command('recover', `pyetcd backup recover ${name} ${place.words} --prefix PREFIX --to URL --dry-run`);
+}
+async function drawRecovery() {
+  const chosen = key;
+  $('recover-line').inert = true;  // the command still belongs to the previous selection
+  const {options, note, is_kubernetes: kubernetes} = await ask('recovery', {key, prefix: folder, step: place.step})
+    .catch(error => ({note: error.message}));
+  show('recover-help', options);
+  show('recover-line', options);
+  $('recover-what').textContent = !kubernetes ? 'keys' : chosen ? 'the selected Kubernetes object' : 'a Kubernetes namespace';
+  command('recover', options ? `pyetcd backup recover ${quoted(line.name)}${line.options} ${options} --dry-run` : '');
+  say('recover-note', note && `${options ? 'Note' : 'No recovery command is available'}: ${note}.`);
+  $('recover-line').inert = false;
 }
 /* Show a command so that lines wrap between arguments and never after a hyphen. */
 function command(id, text) {
@@ -215,14 +226,14 @@ async function listDeletions(query, until) {
   const {deletions, is_more: more} = await ask('deleted', {...query, skip: $('deletions').children.length});
   $('deletions').append(...deletions.map(drawDeletion));
   $('deleted-note').textContent = $('deletions').children.length
-    ? `Deletions up to ${until}, newest first. Select a deletion to go to the moment before it.`
+    ? `Deletions up to ${until}, newest first. Select a deletion to go to the moment before it began.`
     : more ? 'The search has not finished yet.' : `No deletions up to ${until}.`;
   show('more-deleted', more);
   $('more-deleted').onclick = () => listDeletions(query, until).catch(error => problem(error.message));
 }
 function drawDeletion(deletion) {
   const element = make('button', '', '', make('span', deletion.name, 'key'), make('span', dated(deletion), 'soft small'));
-  element.onclick = () => { at = {step: deletion.before}; compared = null; choose(deletion.key); };
+  element.onclick = () => { at = {step: deletion.before || deletion.step}; compared = null; choose(deletion.key); };
   return make('li', '', '', element);
 }
 

@@ -22,7 +22,7 @@ from pyetcd.webui.server import WebUIHandler, WebUIServer
 from ..errors import BackupError
 from .api import ArchiveAPI
 
-ROUTES = ("timeline", "keys", "nearest", "deleted", "versions", "value", "download")
+ROUTES = ("timeline", "keys", "nearest", "deleted", "versions", "value", "download", "recovery")
 
 
 class BackupUIServer:

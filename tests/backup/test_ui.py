@@ -23,7 +23,9 @@ ODD = b'odd <b>&amp;"\n\x1b[31m'
 
 
 def object_of(colour: str) -> bytes:
-    return json.dumps({"kind": "ConfigMap", "data": {"colour": colour, "size": 3}}).encode()
+    return json.dumps(
+        {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {}, "data": {"colour": colour, "size": 3}}
+    ).encode()
 
 
 def archive_of_a_mistake(folder: Path) -> None:
@@ -180,6 +182,7 @@ def test_web_ui_shows_the_last_value_of_a_deleted_key_when_the_deletion_is_selec
     browser.click("#deletions li:nth-child(2) button")
     browser.wait("document.getElementById('value').innerText.includes('blue')")
     assert "--revision 4" in browser.run("document.getElementById('restore').textContent")
+    browser.wait("/--revision 4 --namespace shop .* --kubeconfig/.test(document.getElementById('recover').innerText)")
     browser.save_screenshots("deletions", tmp_path)
     browser.click("#download")
     file = tmp_path / "registry_configmaps_shop_1"
@@ -207,7 +210,7 @@ def test_secret_is_downloaded_only_if_the_request_explicitly_asks_for_secrets(ur
 def test_requests_for_archive_data_are_rejected_without_the_access_token(url: str) -> None:
     status, text = ask(url, "/", known=False)
     assert status == 200 and "configmaps" not in text
-    for path in ("/timeline", "/keys", "/nearest", "/versions", "/value", "/deleted", "/download"):
+    for path in ("/timeline", "/keys", "/nearest", "/versions", "/value", "/deleted", "/download", "/recovery"):
         assert ask(url, path, known=False)[0] == 403
     assert ask(url, "/close")[0] == 404
 

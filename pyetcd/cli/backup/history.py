@@ -16,7 +16,7 @@ from pyetcd.backup.errors import BackupError, CorruptArchive
 from pyetcd.backup.gaps import Gap, GapKind, find_gaps
 from pyetcd.backup.key_history import FOREVER, HistoryQuery, HistoryReader, KeyChange
 from pyetcd.backup.key_index import KeySelector
-from pyetcd.backup.kubernetes.deletion_start import DeletionStarts
+from pyetcd.backup.kubernetes.deletion_start import DeletionStarts, RecoveryHint
 from pyetcd.backup.time_format import format_time, format_utc_time, now
 from pyetcd.backup.time_parser import parse_time
 from pyetcd.backup.value_format import HIDDEN, diff_values, format_key, format_value, is_secret, truncate_lines
@@ -53,14 +53,24 @@ def show_history(args: argparse.Namespace) -> int:
     if printer.last is None:
         print(_describe_no_match(args, query), file=sys.stderr)
         return NOT_FOUND
-    if args.deleted and not args.json:
-        print(
-            f"To read a deleted key, run 'pyetcd backup serve {shlex.quote(args.archive)}' and add the options that "
-            "are shown after 'before:' for that key. To write the key back to a cluster, add the same options to "
-            f"'pyetcd backup recover {shlex.quote(args.archive)} --prefix KEY --to URL'.",
-            file=sys.stderr,
-        )
+    sys.stdout.flush()  # The commands must follow the list if both streams go to one pipe.
+    for line in _describe_commands(args, has_keys=printer.has_key_hints, has_objects=printer.has_object_hints):
+        print(line, file=sys.stderr)
     return 0
+
+
+def _describe_commands(args: argparse.Namespace, *, has_keys: bool, has_objects: bool) -> Iterator[str]:
+    archive = shlex.join([args.archive, *(() if args.key_file is None else ("--encryption-key-file", args.key_file))])
+    if has_keys or has_objects:
+        yield "To read a deleted key, add the options that are shown after 'before:' to this command:"
+        yield f"  pyetcd backup serve {archive}"
+    if has_objects:
+        yield "To recover a Kubernetes object, add the options after 'before:' and 'object:' to this command:"
+        yield f"  pyetcd backup recover {archive} --kubeconfig FILE"
+    if has_keys:
+        which = "any other key" if has_objects else "the key"
+        yield f"To write {which} back to a cluster, add the options after 'before:' to this command:"
+        yield f"  pyetcd backup recover {archive} --prefix KEY --to URL"
 
 
 def _describe_no_match(args: argparse.Namespace, query: HistoryQuery) -> str:
@@ -92,19 +102,23 @@ def _in_batches(deletions: Iterator[KeyChange]) -> Iterator[list[KeyChange]]:
         yield batch
 
 
-def _with_suggestions(deletions: Iterator[KeyChange], archive: Archive) -> Iterator[tuple[KeyChange, str]]:
-    """Yield each deletion with the end of its line, which has the options that recover the key or object."""
+def _with_suggestions(deletions: Iterator[KeyChange], archive: Archive) -> Iterator[tuple[KeyChange, RecoveryHint]]:
     for batch in _in_batches(deletions):
-        timeline, last_seen = batch[0].timeline, [(each.kv.key, each.revision - 1) for each in batch]
+        starts = DeletionStarts(archive, key_rows, batch[0].timeline)
+        last_seen = [(each.kv.key, each.revision - 1) for each in batch]
         try:
-            revisions = DeletionStarts(archive, key_rows, timeline).revisions_before(last_seen)
+            hints = starts.hints(last_seen)
         except (CorruptArchive, PermissionError) as error:  # The file can be outside the requested time range.
             print(f"Warning: the suggested revisions ignore Kubernetes finalizers: {error}.", file=sys.stderr)
-            revisions = [revision for _, revision in last_seen]
-        option = f" --timeline {timeline}" if archive.catalog.newest_timeline > 1 else ""
-        for each, revision in zip(batch, revisions, strict=True):
-            note = "" if revision else "  (the object was already being deleted in every archived revision)"
-            yield each, f"  (before: --revision {revision or each.revision - 1}{option}){note}"
+            hints = starts.unverified_hints(last_seen)
+        yield from zip(batch, hints, strict=True)
+
+
+def _format_hint(hint: RecoveryHint, archive: Archive) -> str:
+    timeline = f" --timeline {hint.timeline}" if archive.catalog.newest_timeline > 1 else ""
+    before = f"before: --revision {hint.revision}{timeline}" if hint.revision else ""
+    parts = before, hint.object_options and f"object: {hint.object_options}", hint.note
+    return "".join(f"  ({each})" for each in parts if each)
 
 
 class _Printer:
@@ -117,6 +131,7 @@ class _Printer:
 
     def __init__(self, args: argparse.Namespace, query: HistoryQuery) -> None:
         self.last: tuple[int, int] | None = None
+        self.has_key_hints = self.has_object_hints = False
         self._args = args
         self._query = query
         self._printed_of_last = 0
@@ -127,10 +142,14 @@ class _Printer:
         """Print the changes that match the query and have not been printed yet. Then report gaps in the archive."""
         reader, resume_at, skipped = HistoryReader(archive, key_rows), self.last or (0, 0), self._printed_of_last
         changes, suggests = reader.changes(self._query), self._args.deleted and not self._args.json
-        for change, suggestion in _with_suggestions(changes, archive) if suggests else ((each, "") for each in changes):
+        for change, hint in _with_suggestions(changes, archive) if suggests else ((each, None) for each in changes):
             position = change.timeline, change.revision
             if position < resume_at or (position == resume_at and (skipped := skipped - 1) >= 0):
                 continue
+            suggestion = _format_hint(hint, archive) if hint else ""
+            if hint and hint.revision:
+                self.has_object_hints |= bool(hint.object_options)
+                self.has_key_hints |= not hint.object_options
             print(self._as_json(change) if self._args.json else self._as_text(change, archive, reader) + suggestion)
             self.last, self._printed_of_last = position, self._printed_of_last + 1 if position == self.last else 1
         self._report_gaps(find_gaps(archive.catalog))

@@ -61,6 +61,7 @@ HISTORIES = {
     "custom resource": ([(CUSTOM, LIVE_JSON), (CUSTOM, ENDING_JSON), (CUSTOM, None)], [3]),
     "with its namespace": ([(KEY, LIVE), (SHOP, ENDING_SHOP), (KEY, None), (SHOP, None)], [3, 3]),
     "before its namespace": ([(KEY, LIVE), (KEY, ENDING), (SHOP, ENDING_SHOP), (KEY, None)], [3]),
+    "after its namespace": ([(KEY, LIVE), (SHOP, ENDING_SHOP), (KEY, ENDING), (SHOP, None), (KEY, None)], [3, 3]),
     "with its definition": ([(DEFINITION, b""), (CUSTOM, LIVE_JSON), (DEFINITION, ENDING_JSON), (CUSTOM, None)], [4]),
     "other etcd prefix": ([(b"/b/pods/n/a", LIVE), (b"/b/pods/n/a", ENDING), (b"/b/pods/n/a", None)], [3]),
     "not Kubernetes": ([(b"/app/a", LIVE_JSON), (b"/app/a", ENDING_JSON), (b"/app/a", None)], [4]),
@@ -110,7 +111,7 @@ def test_corrupt_snapshot_before_the_time_range_causes_only_a_warning(archive, c
 def test_snapshot_without_read_permission_causes_only_a_warning(archive, capsys, monkeypatch):
     record(archive, [(KEY, LIVE), (KEY, None)])
     # File modes do not restrict root.
-    monkeypatch.setattr("pyetcd.cli.backup.history.DeletionStarts.revisions_before", Mock(side_effect=PermissionError))
+    monkeypatch.setattr("pyetcd.cli.backup.history.DeletionStarts.hints", Mock(side_effect=PermissionError))
     assert suggestions(archive, capsys) == [3]
 
 
