@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 import hashlib
+import shutil
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import TypeVar
 
+from pyetcd.errors import naming
 from pyetcd.pb.backup_pb2 import ArchiveBlock
 
-from .change_file_format import decode_file
+from .change_file_format import MergedFile, decode_file
 from .checksummed_json import CHECKSUM, decode_json
-from .errors import ArchiveFileMissing, CorruptArchive
+from .errors import ArchiveFileMissing, BackupError, CorruptArchive
 from .file_names import BaseSnapshot, ChangeFile
 from .manifest import MANIFEST, Manifest, decode_manifest
 from .restorable_ranges import Catalog, IdleMarker
@@ -23,10 +26,19 @@ T = TypeVar("T")
 IDLE_MARKER_FILE = "latest.json"
 DIGEST_BYTES = 32
 CHUNK_BYTES = 1 << 20
+MAX_ATTEMPTS = 8
+ATTEMPTS_WITHOUT_COPIES = 2
+"""Retention can interrupt any reader once. Only a reader that is interrupted again needs disk space for copies."""
 
 
 class Archive:
     """A read-only view of the files that an archive had when this object was created.
+
+    A listed change file stays readable after the backup process has merged the file into a larger one.
+
+    Args:
+        storage: The archive's storage.
+        copies: A private directory in which to keep each file that is read, so that retention cannot take it away.
 
     Attributes:
         problems: Messages about damage to ``manifest.json`` or ``latest.json``. A restore works without these two
@@ -38,9 +50,12 @@ class Archive:
         OSError: If the storage cannot be read.
     """
 
-    def __init__(self, storage: Storage) -> None:
+    def __init__(self, storage: Storage, copies: Path | None = None) -> None:
         require_metadata(storage)
         self.storage = storage
+        self._copies = copies
+        self._newer: Archive | None = None
+        self._merged: MergedFile | None = None
         self._list()
         if any(self.catalog.losses):  # Retention may have deleted files after the manifest was read.
             self._list()
@@ -97,14 +112,66 @@ class Archive:
         """Return the location of a file, for use in messages."""
         return f"{self.storage}/{name}"
 
+    def read_changes(self, file: ChangeFile) -> bytes:
+        """Return the unverified contents of a change file. Raises the same errors as ``read_blocks``."""
+        if self._copies is None:
+            return self._read_or_extract(file)
+        copy = self._copies / f"copy-{file.name}"
+        if not copy.exists():
+            data = self._read_or_extract(file)
+            with naming(copy):
+                copy.write_bytes(data)
+        return copy.read_bytes()
+
+    def read_range(self, file: ChangeFile, start: int, size: int) -> bytes:
+        """Return a part of a change file. Raises the same errors as ``read_blocks``."""
+        if self._copies is None and file.name in (self._newer or self).sizes:
+            with suppress(ArchiveFileMissing):
+                return self.storage.read_range(file.name, start, size)
+        return self.read_changes(file)[start : start + size]
+
+    def _read_or_extract(self, file: ChangeFile) -> bytes:
+        """Read a change file, or extract its contents from the file into which it was merged."""
+        if file.name in (self._newer or self).sizes:
+            with suppress(ArchiveFileMissing):
+                return self.storage.read(file.name)
+        missing = [file]
+        while (merged := self._catalog_without(missing[-1]).container_of(file)) and merged not in missing:
+            try:
+                if self._merged is None or self._merged.file != merged:
+                    self._merged = MergedFile(self.storage.read(merged.name), merged, self.path_of(merged.name))
+            except ArchiveFileMissing:  # A merged file is merged again while it is small.
+                missing.append(merged)
+                continue
+            if data := self._merged.extract(file):
+                return data
+            break
+        raise ArchiveFileMissing(f"{self.path_of(file.name)} no longer exists")
+
+    def _catalog_without(self, deleted: BaseSnapshot | ChangeFile) -> Catalog:
+        """Return a catalog from after a file's deletion. One listing serves all files that were deleted before it."""
+        if self._newer is None or deleted.name in self._newer.sizes:
+            self._newer = Archive(self.storage)
+        return self._newer.catalog
+
+    def has_expired(self, deleted: BaseSnapshot | ChangeFile) -> bool:
+        """Return whether a file that no longer exists was deleted by retention, as opposed to lost or replaced."""
+        catalog = self._catalog_without(deleted)
+        end = deleted.timeline, deleted.last if isinstance(deleted, ChangeFile) else deleted.revision
+        # Retention keeps a later snapshot, and removes a file from the manifest before it deletes the file.
+        is_required = deleted.name in catalog.manifest.files or (
+            isinstance(deleted, ChangeFile) and any(span[:2] <= end for span in catalog.manifest.revisions)
+        )
+        return not is_required and any(end <= oldest[:2] for oldest in catalog.bases[:1])
+
     def read_blocks(self, file: ChangeFile) -> Iterator[tuple[str, ArchiveBlock]]:
         """Yield each block of a change file, together with the file's path for error messages.
 
-        Raises CorruptArchive if the file is corrupt, ArchiveFileMissing if the file no longer exists, and OSError if
-        the file cannot be read.
+        Raises CorruptArchive if the file is corrupt, ArchiveFileMissing if neither the file nor a merged file with its
+        blocks exists, and OSError if the file cannot be read.
         """
         path = self.path_of(file.name)
-        for _, block in decode_file(self.storage.read(file.name), file, path):
+        for _, block in decode_file(self.read_changes(file), file, path):
             yield path, block
 
     def read_verified(self, file: ChangeFile) -> bytes:
@@ -112,7 +179,7 @@ class Archive:
 
         Raises the same errors as ``read_blocks``.
         """
-        data = self.storage.read(file.name)
+        data = self.read_changes(file)
         for _ in decode_file(data, file, self.path_of(file.name)):
             pass
         return data
@@ -123,7 +190,11 @@ class Archive:
 
         Raises the same errors as ``read_blocks``.
         """
-        with self.storage.local_file(base.name) as path:
+        copy = self._copies / f"copy-{base.name}" if self._copies else None
+        if copy and not copy.exists():
+            with self.storage.local_file(base.name) as path, naming(copy):
+                shutil.copyfile(path, copy)
+        with nullcontext(copy) if copy else self.storage.local_file(base.name) as path:
             if not _has_valid_digest(path):
                 raise CorruptArchive(
                     f"{self.path_of(base.name)} is corrupt: truncated file or SHA-256 checksum mismatch"
@@ -155,15 +226,32 @@ def _has_valid_digest(path: Path) -> bool:
 
 
 def with_archive(storage: Storage, use: Callable[[Archive], T]) -> T:
-    """Open the archive, call the function ``use`` with it, and return the result.
+    """Open the archive, and return the result of ``use``, which can be called again (see ``read_with_retries``)."""
+    return read_with_retries(Archive(storage), use)
 
-    If a file disappears because the backup process has merged files in the meantime, the archive is listed again and
-    ``use`` is called again. All other exceptions from ``use`` propagate.
+
+def read_with_retries(archive: Archive, use: Callable[[Archive], T]) -> T:
+    """Call the function ``use`` with the archive, and return the result.
+
+    If a required file is deleted in the meantime, normally by retention, ``use`` is called again with a new listing.
+    Raises BackupError after MAX_ATTEMPTS calls. All other exceptions from ``use`` propagate.
     """
-    while True:
-        archive = Archive(storage)
-        try:
-            return use(archive)
-        except ArchiveFileMissing:
-            if not archive.is_outdated():
-                raise
+    with ExitStack() as cleanup:
+        copies = None
+        for attempt in range(1, MAX_ATTEMPTS + 1):
+            try:
+                if copies and archive.catalog.bases:
+                    with suppress(CorruptArchive, ArchiveFileMissing):  # ``use`` may not need this snapshot.
+                        archive.verify(archive.catalog.bases[0])  # Copy the file that retention deletes first.
+                return use(archive)
+            except ArchiveFileMissing as problem:
+                if not archive.is_outdated():
+                    raise
+                cause = str(problem)
+            if attempt == ATTEMPTS_WITHOUT_COPIES:
+                copies = Path(cleanup.enter_context(TemporaryDirectory(prefix="pyetcd-backup-")))
+            archive = Archive(archive.storage, copies)
+    raise BackupError(
+        f"cannot read the archive {archive.storage}: required files were deleted during each of {MAX_ATTEMPTS} "
+        f"attempts ({cause}). Restart the backup with a longer --retention, and run this command again"
+    )

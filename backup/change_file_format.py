@@ -44,6 +44,33 @@ def merge_files(files: Iterable[bytes]) -> bytes:
     return FILE_HEADER + b"".join(each[len(FILE_HEADER) :] for each in files)
 
 
+class MergedFile:
+    """A merged change file, from which the original files can be extracted.
+
+    The constructor takes the same arguments and raises the same errors as ``decode_file``.
+    """
+
+    def __init__(self, data: bytes, file: ChangeFile, name: str) -> None:
+        self.file = file
+        self._data = data
+        self._starts: dict[tuple[int, int], list[int]] = {}
+        self._ends: dict[tuple[int, int], list[int]] = {}
+        start = len(FILE_HEADER)
+        for end, block in decode_file(data, file, name):
+            self._starts.setdefault((block.first, block.marked_at[0]), []).append(start)
+            self._ends.setdefault((block.last, block.marked_at[-1]), []).append(end)
+            start = end
+
+    def extract(self, original: ChangeFile) -> bytes | None:
+        """Return the contents of ``original``, or None if that file was not merged into this file."""
+        # A block can occur twice, because files can overlap after a failover.
+        for start in reversed(self._starts.get((original.first, original.since), [])):
+            for end in self._ends.get((original.last, original.until), []):
+                if start < end:
+                    return FILE_HEADER + self._data[start:end]
+        return None
+
+
 def iter_frames(data: bytes, header: bytes, name: str, start: int = 0) -> Iterator[tuple[int, bytes]]:
     """Check the blocks that follow ``header`` in ``data``, and yield ``(end_offset, compressed_bytes)`` for each block.
 

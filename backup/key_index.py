@@ -22,7 +22,7 @@ from pyetcd.pb.kv_pb2 import Event, KeyValue
 from .archive import Archive
 from .change_file_format import FILE_HEADER, decode_block, decode_file, encode_frame, iter_frames, timestamped_changes
 from .errors import ArchiveFileMissing, CorruptArchive
-from .file_names import BaseSnapshot, ChangeFile
+from .file_names import BaseSnapshot, ChangeFile, parse_name
 
 INDEX_PREFIX = "keys_"
 INDEX_HEADER = b"pyetcd keys 1\n"
@@ -122,9 +122,11 @@ class KeyIndex:
         Raises the same errors as ``Archive.read_blocks``.
         """
         name, _, last_revisions, ends = self._fields
+        file = parse_name(name)
+        assert isinstance(file, ChangeFile)
         for number in sorted({bisect_left(last_revisions, revision) for revision in revisions}):
             start = ends[number - 1] if number else len(FILE_HEADER)
-            data = archive.storage.read_range(name, start, ends[number] - start)
+            data = archive.read_range(file, start, ends[number] - start)
             block = decode_block(data, archive.path_of(name), start)
             if block.last != last_revisions[number]:
                 raise CorruptArchive(
@@ -163,7 +165,7 @@ def build_index(archive: Archive, file: BaseSnapshot | ChangeFile, read_rows: Ro
             entries += (index_entry(is_delete, kv, 0) for is_delete, kv in read_rows(snapshot))
     else:
         known = 0  # The blocks of a merged file can overlap.
-        for end, block in decode_file(archive.storage.read(file.name), file, path):
+        for end, block in decode_file(archive.read_changes(file), file, path):
             for revision, timestamp, events in timestamped_changes(block, path):
                 if revision > known:
                     entries += (index_entry(each.type == Event.DELETE, each.kv, timestamp) for each in events)

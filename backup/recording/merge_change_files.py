@@ -27,8 +27,8 @@ MAX_MERGED_BYTES = 12 << 20
 def merge_small_files(storage: Storage) -> None:
     """Merge groups of small change files into larger files.
 
-    The original files are not deleted until the next call, so that a reader that has already listed them can still read
-    them.
+    The original files are not deleted until the next call, so that a reader that has already listed them rarely has to
+    list the archive again.
 
     A group with a corrupt file is skipped. The function merges the other groups, and then raises CorruptArchive. Other
     failures raise BackupError or OSError. No failure loses data.

@@ -5,7 +5,7 @@ from __future__ import annotations
 import fcntl
 import os
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, contextmanager, suppress
 from pathlib import Path
 
 from pyetcd.durable_files import sync_directory
@@ -16,6 +16,19 @@ from .storage import INCOMING, LOCK
 
 FILE_SYSTEM_ENTRIES = frozenset(("lost+found",))
 """Names that exist on an empty file system."""
+
+
+@contextmanager
+def existing_file(path: Path) -> Iterator[Path]:
+    """Yield ``path``. Raises ArchiveFileMissing if the file is missing, or is deleted before the caller opens it."""
+    if path.exists():
+        try:
+            yield path
+            return
+        except FileNotFoundError:
+            if path.exists():
+                raise
+    raise ArchiveFileMissing(f"{path} no longer exists")
 
 
 class DirectoryStorage:
@@ -46,11 +59,8 @@ class DirectoryStorage:
         except FileNotFoundError:
             raise ArchiveFileMissing(f"{self.path / name} no longer exists") from None
 
-    @contextmanager
-    def local_file(self, name: str) -> Iterator[Path]:
-        if not (self.path / name).exists():
-            raise ArchiveFileMissing(f"{self.path / name} no longer exists")
-        yield self.path / name
+    def local_file(self, name: str) -> AbstractContextManager[Path]:
+        return existing_file(self.path / name)
 
     # -- writing ----------------------------------------------------------------------------------------------------
 

@@ -10,6 +10,7 @@ from threading import Lock
 
 from pyetcd.errors import naming
 
+from .directory import existing_file
 from .storage import Storage, StorageWrapper
 
 
@@ -40,7 +41,8 @@ class OpenFileCache(StorageWrapper):
         with self._lock:
             if name not in self._paths or not self._paths[name].exists():
                 self._paths[name] = self._open.enter_context(self.inner.local_file(name))
-        yield self._paths[name]
+        with existing_file(self._paths[name]) as path:
+            yield path
 
     def close(self) -> None:
         self._open.close()

@@ -7,11 +7,13 @@ from __future__ import annotations
 
 import dataclasses
 from collections.abc import Callable, Iterator
-from typing import NamedTuple
+from contextlib import contextmanager, suppress
+from functools import partial
+from typing import NamedTuple, TypeVar
 
-from pyetcd.backup.archive import Archive
+from pyetcd.backup.archive import Archive, read_with_retries
 from pyetcd.backup.change_file_format import iter_changes
-from pyetcd.backup.errors import CorruptArchive, NotRestorable
+from pyetcd.backup.errors import ArchiveFileMissing, CorruptArchive, NotRestorable
 from pyetcd.backup.file_names import BaseSnapshot, ChangeFile
 from pyetcd.backup.gaps import Gap, find_gaps
 from pyetcd.backup.key_index import KeyIndex, index_name
@@ -26,6 +28,7 @@ from pyetcd.state.mvcc.store import Store
 from pyetcd.storage.bbolt.reader import CorruptBboltFile
 from pyetcd.storage.bbolt.snapshot_file import read_status
 
+T = TypeVar("T")
 MAX_HASHES = 5
 """The maximum number of hashes to compare, spread over the archive. Each comparison restores a database in memory."""
 
@@ -46,8 +49,8 @@ class RecordedHash(NamedTuple):
 def check_archive(archive: Archive, findings: Findings) -> None:
     """Check the archive's snapshots, change files and hashes, and report each result to ``findings``.
 
-    Raises ArchiveFileMissing if a file disappears from the archive during the check, and OSError if a file cannot be
-    read.
+    The files that retention deletes during the check are skipped. Raises ArchiveFileMissing if any other data
+    disappears, and OSError if a file cannot be read.
     """
     hashes: list[RecordedHash] = []
     catalog = archive.catalog
@@ -67,6 +70,29 @@ def check_archive(archive: Archive, findings: Findings) -> None:
             findings.print_result("gap", gap.cause)
 
 
+def restore_with_retries(checked: Archive, restore: Callable[[Archive], T]) -> T:
+    """Return the result of ``restore``. If retention interrupts it, repeat only that step and not the whole check.
+
+    Raises CorruptArchive if the step was interrupted because a file was lost.
+    """
+
+    def attempt(archive: Archive) -> T:
+        if archive is not checked and (problem := next(_missing_files(archive, find_gaps(archive.catalog)), None)):
+            raise CorruptArchive(problem)
+        return restore(archive)
+
+    return read_with_retries(checked, attempt)
+
+
+@contextmanager
+def _skip_if_expired(archive: Archive, file: BaseSnapshot | ChangeFile) -> Iterator[None]:
+    try:
+        yield
+    except ArchiveFileMissing:
+        if not archive.has_expired(file):
+            raise
+
+
 def _missing_files(archive: Archive, gaps: list[Gap]) -> Iterator[str]:
     losses = archive.catalog.losses
     files: list[BaseSnapshot | ChangeFile] = [*losses.snapshots, *losses.empty_files]
@@ -83,7 +109,8 @@ def _check_indexes(archive: Archive) -> Iterator[str]:
     for name in map(index_name, files):
         try:
             if name in archive.sizes:
-                KeyIndex(archive.storage.read(name), archive.path_of(name))
+                with suppress(ArchiveFileMissing):  # An index is optional, and is deleted with its file.
+                    KeyIndex(archive.storage.read(name), archive.path_of(name))
         except CorruptArchive as damage:
             yield f"{damage}. Delete this index, and the backup process will rebuild it"
 
@@ -107,16 +134,21 @@ def _compare_hashes(archive: Archive, hashes: list[RecordedHash], findings: Find
         )
         return
     chosen = hashes[:: -len(hashes) // MAX_HASHES]  # Evenly spaced, starting with the newest hash.
-    findings.report_step(
-        f"the hashes of {len(chosen)} restored revisions match the hashes that the cluster reported",
-        _check_hashes(archive, chosen),
-    )
+    matches = sum(_check_hash(archive, each, findings) for each in chosen)
+    if findings.failure_count:
+        return
+    if matches:
+        findings.print_result(
+            "ok", f"the hashes of {matches} restored revisions match the hashes that the cluster reported"
+        )
+    else:
+        findings.print_result("-", "skipped the hash comparison: retention deleted the revisions during the check")
 
 
 def _check_snapshots(archive: Archive) -> Iterator[str]:
     for base in archive.catalog.bases:
         try:
-            with archive.open_snapshot(base) as path:
+            with _skip_if_expired(archive, base), archive.open_snapshot(base) as path:
                 check_snapshot_revision(archive, base, path)
                 read_status(str(path))
         except (CorruptBboltFile, CorruptArchive) as damage:
@@ -128,33 +160,40 @@ def _check_change_files(archive: Archive, on_hash: Callable[[RecordedHash], obje
 
     These files also store the cluster's HashKV results. The function passes each result to ``on_hash``.
     """
-    for changes in (*archive.catalog.changes, *archive.catalog.redundant):
+    for changes in archive.catalog.changes:
         try:
-            for path, block in archive.read_blocks(changes):
-                for source_hash in block.hashes:
-                    on_hash(RecordedHash(changes.timeline, source_hash))
-                for _ in iter_changes(block, path):
-                    pass
+            with _skip_if_expired(archive, changes):
+                for path, block in archive.read_blocks(changes):
+                    for source_hash in block.hashes:
+                        on_hash(RecordedHash(changes.timeline, source_hash))
+                    for _ in iter_changes(block, path):
+                        pass
         except CorruptArchive as damage:
             yield str(damage)
 
 
-def _check_hashes(archive: Archive, hashes: list[RecordedHash]) -> Iterator[str]:
-    """Check that the data restored from the archive matches each hash recorded from the source cluster.
+def _check_hash(archive: Archive, recorded: RecordedHash, findings: Findings) -> bool:
+    """Return whether the data restored from the archive matches a hash recorded from the source cluster.
 
-    Yield a message for each mismatch or failed restore.
+    A mismatch or a failed restore is reported to ``findings``. A revision that has expired is not a failure.
     """
-    for timeline, source_hash in hashes:
-        try:
-            restored = restored_hash(archive, source_hash, timeline)
-        except (CorruptArchive, CorruptBboltFile) as problem:
-            yield f"cannot restore revision {source_hash.revision}: {problem}"
-            continue
-        if restored != source_hash.hash:
-            yield (
-                f"hash mismatch at revision {source_hash.revision}: "
-                f"the restored data has hash {restored}, but the cluster reported {source_hash.hash}"
-            )
+    source_hash = recorded.source_hash
+    try:
+        restored = restore_with_retries(archive, partial(_hash_unless_expired, recorded))
+    except (CorruptArchive, CorruptBboltFile) as problem:
+        findings.fail(f"cannot restore revision {source_hash.revision}: {problem}")
+        return False
+    if restored not in (None, source_hash.hash):
+        findings.fail(
+            f"hash mismatch at revision {source_hash.revision}: "
+            f"the restored data has hash {restored}, but the cluster reported {source_hash.hash}"
+        )
+    return restored == source_hash.hash
+
+
+def _hash_unless_expired(recorded: RecordedHash, archive: Archive) -> int | None:
+    timeline, source_hash = recorded
+    return restored_hash(archive, source_hash, timeline) if is_comparable(archive, source_hash, timeline) else None
 
 
 def restored_hash(archive: Archive, source_hash: SourceHash, timeline: int = 0) -> int:

@@ -12,7 +12,7 @@ from pyetcd.backup.errors import BackupError, CorruptArchive, NotRestorable
 from pyetcd.backup.kubernetes.api_server import IsolatedAPIServer
 from pyetcd.backup.kubernetes.verify_with_api_server import count_objects
 from pyetcd.backup.restore_point import open_restore_point
-from pyetcd.cli.backup.check.archive import check_archive
+from pyetcd.cli.backup.check.archive import check_archive, restore_with_retries
 from pyetcd.cli.backup.check.findings import Findings
 from pyetcd.cli.backup.check.snapshot import check_snapshot, count_keys
 from pyetcd.cli.backup.open_archive import is_snapshot_file, open_storage
@@ -52,7 +52,8 @@ def _check_archive(archive: Archive, args: argparse.Namespace, findings: Finding
     check_archive(archive, findings)
     if not findings.failure_count:
         with TemporaryDirectory(prefix="pyetcd-backup-") as directory:
-            _test_restore(_restore_newest(archive, Path(directory, "newest.db")), args, findings)
+            newest = restore_with_retries(archive, lambda each: _restore_newest(each, Path(directory, "newest.db")))
+            _test_restore(newest, args, findings)
 
 
 def _restore_newest(archive: Archive, target: Path) -> Path:
