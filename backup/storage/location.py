@@ -14,9 +14,9 @@ from pyetcd.installation import install_command
 from pyetcd.remote_cluster.recent_errors import ErrorTracker
 
 from ..errors import BackupError
-from .archive_metadata import check_archive_matches, lock_archive
+from .archive_metadata import check_archive_matches, create_cipher, lock_archive, require_metadata
 from .directory import DirectoryStorage
-from .encrypted import with_decryption
+from .encrypted import EncryptedStorage, with_decryption
 from .spool import Spool
 from .spool_directory import SpoolDirectory, default_spool
 from .storage import Storage
@@ -118,10 +118,12 @@ class ArchiveLocation:
                 return
             from .bucket.uploader import Uploader
 
-            spool = Spool(self._bucket, self._local, spool_bytes)
+            cipher = create_cipher(self._bucket, require_metadata(self._bucket), self.key)
+            spool = Spool(self._bucket, self._local, spool_bytes, cipher)
+            write_target = EncryptedStorage(spool, cipher, self._local) if cipher else spool
             uploader = Uploader(spool, self._bucket.lock, errors, on_lock_lost)
             with uploader.running():
-                yield WritableArchive(archive, with_decryption(spool, self.key, self._local), spool, uploader.finish)
+                yield WritableArchive(archive, write_target, spool, uploader.finish)
 
     @contextmanager
     def _lock_archive(self, cluster_id: int) -> Iterator[None]:

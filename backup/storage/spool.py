@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, nullcontext
 from errno import ENOSPC
 from pathlib import Path
 from threading import Event, Lock
 
 from ..errors import ArchiveFileMissing
 from ..file_names import BaseSnapshot, ChangeFile, parse_name
+from .cipher import Cipher
 from .spool_directory import SpoolDirectory
 from .storage import Storage, StorageWrapper
+from .upload_batches import BatchUploader
 
 
 class Spool(StorageWrapper):
@@ -20,12 +22,13 @@ class Spool(StorageWrapper):
         inner: The storage to which the files are uploaded.
         local: The directory that holds the queue.
         limit: The size in bytes at which the queue is full. Change files and snapshots are counted separately.
+        cipher: The cipher of an encrypted archive, which is needed to merge the queued change files.
 
     Attributes:
         safe_until: The latest time that can be restored from the files that have already been uploaded.
     """
 
-    def __init__(self, inner: Storage, local: SpoolDirectory, limit: int) -> None:
+    def __init__(self, inner: Storage, local: SpoolDirectory, limit: int, cipher: Cipher | None = None) -> None:
         super().__init__(inner)
         self.local = local
         self.safe_until = 0
@@ -33,6 +36,7 @@ class Spool(StorageWrapper):
         self._limit = limit
         self._lock = Lock()
         self._bases, self._changes = _queued_files(local, BaseSnapshot), _queued_files(local, ChangeFile)
+        self._batches = BatchUploader(local, inner, cipher, [file for file, _ in _parse_changes(self._changes)])
         self._markers: dict[str, bytes] = {}
         self._uploaded_markers: dict[str, bytes] = {}
         self._queued_until = 0
@@ -58,7 +62,8 @@ class Spool(StorageWrapper):
             return self.inner.read(name)
 
     def local_file(self, name: str) -> AbstractContextManager[Path]:
-        return (self.local if (self.local.path / name).exists() else self.inner).local_file(name)
+        path = self.local.path / name  # If this file disappears, it was uploaded, and must not be reported as missing.
+        return nullcontext(path) if path.exists() else self.inner.local_file(name)
 
     def remove(self, name: str) -> None:
         self.local.remove(name)
@@ -103,14 +108,20 @@ class Spool(StorageWrapper):
         self.has_new_data.set()
 
     def upload_changes(self) -> None:
-        """Upload the change files in order, so that the archive never has a gap.
+        """Upload the change files in order, so that the archive never has a gap. Waiting files are merged.
 
         Then upload the idle marker. That file records how long the source cluster has remained unchanged.
         """
         with self._lock:
-            timestamp, names = self._queued_until, list(self._changes)
+            timestamp, sizes = self._queued_until, dict(self._changes)
             markers = dict(self._markers.items() - self._uploaded_markers.items())
-        self._upload(names, self._changes)
+        waiting = _parse_changes(sizes)
+        while waiting:
+            count = self._batches.upload_next(waiting)
+            with self._lock:
+                for file, _ in waiting[:count]:
+                    del self._changes[file.name]
+            del waiting[:count]
         for name, data in markers.items():
             self.inner.write_unsynced(name, data)
             self._uploaded_markers[name] = data
@@ -120,14 +131,15 @@ class Spool(StorageWrapper):
     def upload_snapshots(self) -> None:
         with self._lock:
             names = list(self._bases)
-        self._upload(names, self._bases)
-
-    def _upload(self, names: list[str], waiting: dict[str, int]) -> None:
         for name in names:
             if (self.local.path / name).exists():  # A corrupt file may have been removed from the queue.
                 self.inner.move_in(self.local.path / name, name)
             with self._lock:
-                del waiting[name]
+                del self._bases[name]
+
+
+def _parse_changes(sizes: dict[str, int]) -> list[tuple[ChangeFile, int]]:
+    return [(file, size) for name, size in sizes.items() if isinstance(file := parse_name(name), ChangeFile)]
 
 
 def _queued_files(local: SpoolDirectory, kind: type[BaseSnapshot | ChangeFile]) -> dict[str, int]:
