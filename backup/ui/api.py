@@ -60,7 +60,7 @@ class ArchiveAPI:
             self._view.refresh()
             try:
                 return handler(params)
-            except ArchiveFileMissing:  # Files were merged after they were listed.
+            except ArchiveFileMissing:  # Retention deleted files after they were listed.
                 self._view.list_files()
                 return handler(params)
 

@@ -26,7 +26,7 @@ def restored_keys(archive: Archive, revision: int, moment: int = 0) -> State:
         for row, body in state.rows(Bucket.KEY):
             kv = KeyValue.FromString(body)
             living.pop(kv.key, None)
-            if len(row) == 17:
+            if body and len(row) == 17:
                 living[kv.key] = kv
         return living
 
@@ -55,6 +55,6 @@ def values_in(snapshot: Path) -> dict[bytes, bytes]:
         for key, body in reader.rows(Bucket.KEY):
             kv = KeyValue.FromString(body)
             found.pop(kv.key, None)
-            if len(key) == 17:
+            if body and len(key) == 17:
                 found[kv.key] = kv.value
     return found

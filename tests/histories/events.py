@@ -7,6 +7,7 @@ import grpc
 
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.histories.cluster import AgedCluster, patiently, tool_of_3_4
+from tests.restores import bump_snapshot
 from tests.upstream_tools import require_tool
 
 FIRST_RELEASES = ("3.4.16", "3.5.16", "3.6.0")
@@ -20,6 +21,8 @@ class History:
         flags = (f"--snapshot-count={random.choice((20, 20, 60, 100_000))}",)
         self.cluster = AgedCluster(FIRST_RELEASES[seed % 3], folder, random.choice((1, 3)), flags)
         self.told = [f"{len(self.cluster.members)} x {self.cluster.release}"]
+        self._bumped_restores = (seed + 1) % 4
+        self.told[0] += f" after {self._bumped_restores} restores with a bump"
         self._founders = {name: (each, each.peer_port) for name, each in self.cluster.members.items()}
         self._has_stale_records = False  # etcd 3.6 would trust them, and not be a healthy cluster.
 
@@ -28,6 +31,8 @@ class History:
         cluster.start()
         lease = cluster.ask("Lease/LeaseGrant", rpc.LeaseGrantRequest(TTL=86400)).ID
         cluster.ask("KV/Put", rpc.PutRequest(key=b"/k/leased", lease=lease))
+        for _ in range(self._bumped_restores):
+            self._restore_with_bump()
         events = [self.upgrade, self.grow, self.replace, self.restore] * 2
         events += [self.shrink, self.update, self.force_new_cluster, self.enable_auth]
         while len(self.told) < 6:
@@ -99,7 +104,18 @@ class History:
             for server, port in self._founders.values():
                 server.peer_port = port
         self._has_stale_records = cluster.release != "3.6.0"
-        cluster.restore(snapshot, tool_of_3_4("etcdctl") if self._has_stale_records else require_tool("etcdutl"))
+        self._start_from(snapshot)
+
+    def _restore_with_bump(self):
+        self.cluster.write(2)
+        snapshot = self.cluster.save()
+        self.cluster.kill()
+        bump_snapshot(snapshot, 10**13)
+        self._start_from(snapshot)
+
+    def _start_from(self, snapshot):
+        cluster = self.cluster
+        cluster.restore(snapshot, require_tool("etcdutl") if cluster.release == "3.6.0" else tool_of_3_4("etcdctl"))
         cluster.start()
 
     def force_new_cluster(self):

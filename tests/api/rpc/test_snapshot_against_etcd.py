@@ -6,6 +6,7 @@ import json
 import subprocess
 import threading
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
@@ -61,8 +62,8 @@ def fill(server: Server) -> None:
     ctl(server, "put", "after", "compaction")
 
 
-def hash_kv(server: Server) -> dict[str, int]:
-    answered = answer(server, "endpoint", "hashkv")[0]["HashKV"]
+def hash_kv(server: Server, revision: int = 0) -> dict[str, int]:
+    answered = answer(server, "endpoint", "hashkv", f"--rev={revision}")[0]["HashKV"]
     return {name: answered[name] for name in ("hash", "compact_revision", "hash_revision")}
 
 
@@ -207,23 +208,28 @@ def test_pyetcd_restores_and_serves_an_etcd_snapshot(ours: Server, official: Ser
             server.stop()
 
 
-def test_restore_with_bump_revision_matches_etcd(ours: Server, tmp_path: Path) -> None:
+@pytest.mark.parametrize("has_keys", [True, False], ids=["with keys", "all keys deleted"])
+def test_repeated_restores_with_bump_revision_match_etcd(ours: Server, tmp_path: Path, has_keys: bool) -> None:
     fill(ours)
     saved = tmp_path / "saved.db"
     ctl(ours, "snapshot", "save", str(saved))
     ours.stop()
     flags = ("--bump-revision=1000000", "--mark-compacted")
-    pair = [restored(saved, tmp_path / "theirs", *flags), restored_by_us(saved, tmp_path / "us", *flags)]
-    try:
-        for _ in range(2):
-            theirs, us = (hash_kv(server) for server in pair)
-            assert theirs == us and us["compact_revision"] > 1_000_000
-            for question in QUESTIONS[:2]:
-                theirs_says, we_say = (ctl(server, *question) for server in pair)
-                assert theirs_says == we_say
-            for server in pair:
-                ctl(server, "put", "more", "m")
-                ctl(server, "compact", "--physical", str(us["hash_revision"] + 1))
-    finally:
-        for server in pair:
-            server.stop()
+    for count in (1, 2, 3):
+        with (
+            closing(restored(saved, tmp_path / f"theirs{count}", *flags)) as theirs,
+            closing(restored_by_us(saved, tmp_path / f"us{count}", *flags)) as us,
+        ):
+            assert hash_kv(theirs) == hash_kv(us) and hash_kv(us)["compact_revision"] > count * 1_000_000
+            changes = [("put", "more", "m"), ("del", "more") if has_keys else ("del", "", "--prefix")]
+            for change in changes:
+                revision, _ = (answer(server, *change)["header"]["revision"] for server in (theirs, us))
+                assert hash_kv(theirs) == hash_kv(us)
+                for server in (theirs, us):
+                    ctl(server, "compact", "--physical", str(revision))
+                assert hash_kv(theirs) == hash_kv(us)
+                for question in QUESTIONS[:2]:
+                    assert ctl(theirs, *question) == ctl(us, *question)
+            # The last compaction has cached its own hash.
+            assert hash_kv(theirs, revision) == hash_kv(us, revision)
+            ctl(us, "snapshot", "save", str(saved))

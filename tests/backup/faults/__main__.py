@@ -18,11 +18,18 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from tests.backup.faults.environment import FaultEnvironment
-from tests.backup.faults.events import ANYWHERE, OF_BUCKETS, certificates_rotated, clock_moved, file_corrupted
+from tests.backup.faults.events import (
+    ANYWHERE,
+    OF_BUCKETS,
+    certificates_rotated,
+    clock_moved,
+    file_corrupted,
+    source_restored,
+)
 from tests.backup.faults.invariants import check_invariants
 
 EVENTS = 2
-"""The number of events that are drawn at random. Every seed also corrupts a file and moves the clock."""
+"""The number of random events. Every seed also corrupts a file and moves the clock, and odd seeds restore twice."""
 
 
 def run(seed: int, folder: Path) -> str:
@@ -30,6 +37,7 @@ def run(seed: int, folder: Path) -> str:
         world = FaultEnvironment(seed, folder, stack)
         events = world.random.sample(ANYWHERE + OF_BUCKETS * bool(world.bucket), EVENTS)
         events += [file_corrupted, clock_moved, *[certificates_rotated] * bool(world.tls)]
+        events += [source_restored] * (seed % 2 * 2)
         world.random.shuffle(events)
         print(f"seed {seed}: {world}: {', '.join(each.__name__ for each in events)}", flush=True)
         for event in events:

@@ -35,6 +35,7 @@ class FaultEnvironment:
 
     ``may_be_lost`` holds the revisions that the test deliberately compacted before the backup received them.
     ``clock_changes`` counts the lasting changes of the clock, each of which may start a timeline.
+    ``restores`` has, for each restore of the source, the revisions that the restore abandoned or skipped.
     """
 
     def __init__(self, seed: int, folder: Path, stack: ExitStack) -> None:
@@ -46,6 +47,7 @@ class FaultEnvironment:
         self.tls = RotatingCertificates(folder / "tls") if seed % 7 else None
         self.clock = ShiftedClock(folder / "clock")
         self.clock_changes = 0
+        self.restores = list[range]()
         self.may_compact = True
         self.key = KEY if seed % 8 in (0, 1, 3, 6) else b""
         self.flags = [] if seed % 3 else ["--keep=20s"]

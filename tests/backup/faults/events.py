@@ -5,14 +5,22 @@ from __future__ import annotations
 import os
 import signal
 import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 
 import grpc
 
+from pyetcd.server.datadir.state_at_revision import read_revision_range
 from tests.backup.archiver import PATIENCE, backup
 from tests.backup.faults.environment import FaultEnvironment
+from tests.backup.programs import from_conda
 from tests.backup.storage.bad_gateway import DOWN, FLAKY, GOOD
 from tests.migrate.workload import until
+from tests.restores import bump_snapshot, restore_in_place
+from tests.servers import Server, command_under_test, etcdctl
+from tests.upstream_tools import require_tool
+
+BUMP = 100_000
 
 
 def _sleep_randomly(world: FaultEnvironment) -> None:
@@ -70,6 +78,23 @@ def compacted_while_down(world: FaultEnvironment) -> None:
     world.may_be_lost.update(range(known + 1, max(revision, world.archiver.read().catalog.bases[-1].compacted)))
 
 
+def source_restored(world: FaultEnvironment) -> None:
+    """Restore all members with a revision bump while the backup keeps running."""
+    snapshot = world.folder / "saved.db"
+    assert etcdctl(world.members[0].endpoint, "snapshot", "save", str(snapshot)).returncode == 0
+    revision = read_revision_range(snapshot).revision
+    bump_snapshot(snapshot, BUMP)
+    world.catch_up()
+    is_old = world.program in ("etcd-3.4", "etcd-3.5")
+    tool = [from_conda("etcdctl") if is_old else require_tool("etcdutl")]
+    for member in world.members:
+        restore_in_place(member, snapshot, command_under_test() if world.program == "pyetcd" else tool)
+    with ThreadPoolExecutor() as together:
+        list(together.map(Server.start, world.members))
+    world.restores.append(range(revision + 1, revision + BUMP))
+    world.catch_up()
+
+
 def second_recorder(world: FaultEnvironment) -> None:
     rival, world.gateway.faults = world.new_archiver(), GOOD
     rival.launch()
@@ -106,6 +131,7 @@ def certificates_rotated(world: FaultEnvironment) -> None:
 
 def clock_moved(world: FaultEnvironment) -> None:
     """Set the clock ahead and then correct it. A process that starts in between believes the wrong time."""
+    timeline = world.archiver.read().catalog.newest_timeline
     world.clock.shift(world.random.choice((30, 3600, 86400, 365 * 86400)))
     is_restarted = world.random.random() < 0.5
     if is_restarted:
@@ -118,7 +144,9 @@ def clock_moved(world: FaultEnvironment) -> None:
         assert world.archiver.metric("safe_until_timestamp_seconds") <= time.time() + 1, "the time is in the future"
     world.clock.shift(0)
     if is_restarted:
-        assert until(lambda: world.archiver.read().catalog.restorable_ranges()[-1].timeline > 1), "no new timeline"
+        assert until(lambda: world.archiver.read().catalog.restorable_ranges()[-1].timeline > timeline), (
+            "no new timeline"
+        )
     assert until(lambda: world.archiver.read().catalog.until <= time.time() * 1000 + 1000), "the time stays ahead"
 
 

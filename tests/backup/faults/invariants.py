@@ -48,7 +48,7 @@ def _stop_load_and_backup(world: FaultEnvironment) -> rpc.RangeResponse:
 
 def _check_unrelated_data(world: FaultEnvironment, archive: Archive) -> None:
     world.check_bystanders()
-    assert archive.catalog.newest_timeline <= 1 + world.clock_changes, (
+    assert archive.catalog.newest_timeline <= 1 + world.clock_changes + len(world.restores), (
         "the backup started a new timeline without a cause"
     )
     for base in archive.catalog.bases:
@@ -60,9 +60,11 @@ def _check_unrelated_data(world: FaultEnvironment, archive: Archive) -> None:
 def _check_lost_revisions(world: FaultEnvironment, archive: Archive) -> int:
     """Return the number of lost revisions. Check that the test caused each loss and that a gap reports it."""
     reported = {revision for gap in find_gaps(archive.catalog) for revision in range(gap.first, gap.last + 1)}
+    skipped = set[int]().union(*world.restores)
+    reported -= skipped
     assert reported <= world.may_be_lost, f"revisions were lost unexpectedly: {sorted(reported - world.may_be_lost)}"
     stretches = archive.catalog.restorable_ranges()
-    for revision in set(range(stretches[0].first if world.flags else 1, stretches[-1].last + 1)) - reported:
+    for revision in set(range(stretches[0].first if world.flags else 1, stretches[-1].last + 1)) - reported - skipped:
         archive.catalog.plan_restore(revision)
     return len(reported)
 
