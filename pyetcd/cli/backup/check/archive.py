@@ -213,4 +213,9 @@ def restored_hash(archive: Archive, source_hash: SourceHash, timeline: int = 0) 
         # The hash depends on the compact revision, so use the compact revision that the cluster had.
         store = Store(in_memory(to_server_state(dataclasses.replace(found, compacted=source_hash.compacted))))
     store.load()
-    return store.hash_kv(source_hash.revision).hash
+    restored = store.hash_kv(source_hash.revision).hash
+    if restored != source_hash.hash and store.bump_rows.revs:
+        store.bump_rows.revs.clear()  # pyetcd 0.1.0 did not index these rows, and its hashes remain in archives.
+        if store.hash_kv(source_hash.revision).hash == source_hash.hash:
+            return source_hash.hash
+    return restored
