@@ -3,6 +3,7 @@
 MIRROR = "the mirror"
 MIRROR_STARTUP = "starting the mirror"
 REPEATED_COPY = "copying the source again"
+OVERWRITE_CHECK = "applying --overwrite"
 SOURCE_IDENTITY = "recording the identity of the source"
 HEALTH_CHECK = "checking the health of both clusters"
 SAVE_STATE = "saving the state file"

@@ -45,6 +45,7 @@ from .copy.auth import AuthReader
 from .copy.full_resync import FullResync
 from .copy.prepare_data_dir import DataDirPreparer
 from .mirror_target import MirrorTarget
+from .overwrite_check import OverwriteCheck
 from .replication.access_guard import AccessGuard
 from .replication.auth_sync import AuthSync
 from .replication.lease_sync import LeaseSync
@@ -127,8 +128,8 @@ class Migration:
                 "keys of the new member"
             )
         return (
-            "Check that --from has the URLs of the original source. To migrate the cluster that is now at those URLs "
-            "instead, pass --overwrite. That option discards the data that was copied so far"
+            "Check that --from has the URLs of the original source. If you have restored or replaced the source on "
+            "purpose, restart the migration and pass --overwrite. That option discards the data that was copied so far"
         )
 
     # -- lifecycle ---------------------------------------------------------------------------------------------------
@@ -206,6 +207,9 @@ class Migration:
             replication.start_reverse()
         if not self.options.once:  # the verification of a one-time copy replicates leases, users and compactions
             self._start_tasks(replication)
+        if self.options.overwrite and not self.progress.cumulative:  # A copy from this run needs no replacement.
+            self._tasks.append(OverwriteCheck(replication, self.preparer))
+            self._tasks[-1].start()
         self._has_begun.set()
 
     def _build_replication(self, member: MirrorMember) -> Replication:

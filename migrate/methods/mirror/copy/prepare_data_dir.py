@@ -164,18 +164,18 @@ class DataDirPreparer:
         except WrongCluster as problem:
             if not (self.options.overwrite or (first_copy and isinstance(problem, UnverifiedCluster))):
                 raise
-            self.errors.log.warn(
-                "mirror: cannot confirm that the --from URLs still belong to the original source cluster. The "
-                "migration starts over and copies the cluster that now responds",
-                problem=str(problem),
-            )
-            self._switch_source()
+            self.switch_source(problem)
 
-    def _switch_source(self) -> None:
+    def switch_source(self, problem: WrongCluster) -> None:
         """Switch the migration to a new source cluster.
 
         The new source is whichever cluster currently responds at the configured endpoints.
         """
+        self.errors.log.warn(
+            "mirror: cannot confirm that the --from URLs still belong to the original source cluster. The "
+            "migration starts over and copies the cluster that now responds",
+            problem=str(problem),
+        )
         self.identity.reset()
         self.source.log_in_as(self.options.access.user, self.options.access.password)
         # Writes to the previous source may still be blocked. "left_fence" keeps the information that the user needs to
