@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import signal
 import socket
-import ssl
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, suppress
+from contextlib import closing
 from itertools import product
 from pathlib import Path
 from unittest.mock import Mock
@@ -17,7 +16,7 @@ from deploy import etcd_proxy
 from pyetcd.launch.certificates import Authority
 from pyetcd.launch.ports import free_port
 from tests.clusters.cluster import eventually
-from tests.clusters.raw_requests import KeyValueClient, get
+from tests.clusters.raw_requests import KeyValueClient
 from tests.migrate.held_clients.holding_proxy import UNRESOLVABLE, HoldingProxy
 from tests.migrate.migration_process import upstream_server
 from tests.migrate.proxy import Proxy
@@ -42,18 +41,15 @@ def problem(proxy, url):
 
 
 @both_modes
-def test_check_accepts_a_member_with_authentication_and_sends_no_grpc_request(server, tmp_path, flags):
-    def counters():
-        return [line for line in get(server.endpoint, "/metrics")[1].splitlines() if "grpc_server_started" in line]
-
+def test_check_accepts_a_member_with_authentication(server, tmp_path, flags):
     for command in ("user add root:secret", "auth enable"):
         assert etcdctl(server.endpoint, *command.split()).returncode == 0
-    before, url = counters(), f"HTTP://{server.endpoint}/"
+    url = f"HTTP://{server.endpoint}/"
     with HoldingProxy(server.endpoint, tmp_path, *flags) as proxy:
         state = proxy.check(url)
     assert state.pop("ticket") and state.pop("members") == {url: USABLE, server.endpoint: USABLE}
+    assert (state.pop("json_clients"), state.pop("json_problems")) == (False, {})
     assert state == {"route": [server.endpoint], "held": False, "serving": True, "tcp": bool(flags)}
-    assert counters() == before
 
 
 @both_modes
@@ -79,7 +75,9 @@ def test_check_accepts_a_port_that_serves_only_grpc(server, tmp_path, flags):
     server.launch()
     eventually(lambda: etcdctl(server.endpoint, "put", "a", "1").returncode == 0)
     with HoldingProxy(server.endpoint, tmp_path, *flags) as proxy:
-        assert proxy.check()["members"] == {server.endpoint: {"problem": "", "member_id": ""}}
+        state = proxy.check()
+    assert state["members"] == {server.endpoint: {"problem": "", "member_id": ""}}
+    assert flags or "only gRPC" in state["json_problems"][server.endpoint]
 
 
 @pytest.mark.parametrize("mistake", ["none", "ca", "name", "client", "outdated ca"])
@@ -111,26 +109,40 @@ def test_check_of_a_tls_member_agrees_with_a_request_through_the_proxy(tmp_path,
             assert "--cert" in problem(proxy, url)
 
 
-def test_member_stays_in_use_if_its_first_handshake_after_a_route_is_slow(tmp_path):
-    authority = Authority(tmp_path / "pki")
-    pair, context = authority.server(), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    context.load_cert_chain(pair.cert, pair.key)
-    with socket.create_server(("127.0.0.1", 0)) as member:
-        member.settimeout(120)
-        url = f"https://127.0.0.1:{member.getsockname()[1]}"
-        with HoldingProxy(url, tmp_path, f"--cacert={authority.file}") as proxy:
-            # The second health check begins only after the first has timed out.
-            with member.accept()[0], member.accept()[0] as second, suppress(OSError):
-                context.wrap_socket(second, server_side=True).close()
-            assert "is DOWN" not in proxy.log_text(proxy.log_start)
+@pytest.mark.parametrize("urls", ["https://127.0.0.1:1", "https://127.0.0.1:1,https://127.0.0.1:2"])
+def test_health_checks_and_calls_wait_two_minutes_for_a_tls_handshake(urls):
+    text = etcd_proxy.configuration(Mock(tcp=False), 3, etcd_proxy.parse_members(urls))
+    assert text.count("check inter 40s") == urls.count("https")
+    assert "timeout connect 5s" in text and text.count("retries 24") == len(etcd_proxy.HTTP_BACKENDS)
 
 
-def test_only_member_gets_more_time_for_the_handshake_of_a_health_check(server, tmp_path):
-    with HoldingProxy(server.endpoint, tmp_path) as proxy:
-        (configuration,) = tmp_path.rglob("haproxy.cfg")
-        assert "inter 10s" in configuration.read_text()
-        proxy.route(f"{server.endpoint},127.0.0.1:{free_port()}")
-        assert "inter 10s" not in configuration.read_text()
+@both_modes
+def test_route_omits_a_member_that_failed_the_check_until_it_responds(server, tmp_path, monkeypatch, flags):
+    def members_in_use():
+        return sum(is_used for _, is_used in etcd_proxy.server_states().values())
+
+    with upstream_server(tmp_path / "late") as late, HoldingProxy(server.endpoint, tmp_path, *flags) as proxy:
+        monkeypatch.chdir(tmp_path / "etcd-proxy")
+        late.kill()
+        assert problem(proxy, late.endpoint)
+        proxy.route(f"{server.endpoint},{late.endpoint}")
+        assert members_in_use() == 1
+        late.start()
+        eventually(lambda: "is in use again" in proxy.log_text() and members_in_use() == 2)
+        server.kill()
+        eventually(lambda: etcdctl(proxy.endpoint, "put", "a", "1").returncode == 0)
+
+
+def test_proxy_starts_with_a_warning_and_keeps_all_members_if_all_are_down(server, tmp_path):
+    server.kill()
+    urls = f"{server.endpoint},127.0.0.1:{free_port()}"
+    with HoldingProxy(urls, tmp_path) as proxy:
+        eventually(lambda: f"Warning: The proxy cannot use {server.endpoint}" in proxy.log_text())
+        assert problem(proxy, server.endpoint)
+        proxy.hold()
+        server.start()
+        proxy.route(urls)
+        assert etcdctl(proxy.endpoint, "put", "a", "1").returncode == 0
 
 
 def test_ticket_holds_only_until_the_next_route_or_restart(server, tmp_path):
