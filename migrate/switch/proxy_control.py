@@ -10,7 +10,7 @@ import sys
 import time
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack, closing, suppress
-from typing import NamedTuple, TypedDict
+from typing import NamedTuple, NotRequired, TypedDict
 
 from pyetcd.launch.polling import poll
 
@@ -42,11 +42,16 @@ class ProxyReport(TypedDict):
     tcp: bool
     ticket: str
     members: dict[str, MemberReport]
+    json_clients: NotRequired[bool]  # Earlier versions of the script omit both JSON fields.
+    json_problems: NotRequired[dict[str, str]]
 
 
 class Outcome(NamedTuple):
     text: str
     has_responded: bool = False
+
+
+INTERRUPTED = Outcome("the command was interrupted")
 
 
 class Relay:
@@ -134,6 +139,8 @@ class Proxies:
             raise MigrateError("; ".join(self._describe(host, each) for host, each in failures.items()))
 
     def _describe(self, host: str, failure: Outcome) -> str:
+        if failure == INTERRUPTED:
+            return f"{failure.text} while it waited for {self.name(host)}"
         if failure.has_responded:
             return f"{self.name(host)} responded: {failure.text}"
         advice = "Check SSH, and that" if host else "Check that"
@@ -161,7 +168,7 @@ class Proxies:
                         failures[host] = Outcome(f"timed out after {seconds:.1f} s")
                     elif process.returncode:
                         failures[host] = relay.outcome()
-        return failures or dict.fromkeys(running, Outcome("the command was interrupted"))
+        return failures or dict.fromkeys(running, INTERRUPTED)
 
     def _start(self, host: str, request: str, cleanup: ExitStack) -> Relay:
         waiting = (each for each in self._waiting.get(host, ()) if each.process.poll() is None)

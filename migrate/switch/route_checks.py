@@ -16,7 +16,7 @@ from ..source.membership import address_of
 from .options import CutoverOptions, Direction
 from .preconditions import Inspection
 from .proxy_control import CHECK_SECONDS, Proxies, ProxyReport
-from .sides import Side
+from .sides import RemoteSide, Side
 from .voters import Voter
 
 PLAIN_WORD = re.compile(r"\s*([\w./+-]+)(?=$|[\s;&|])(?!\s*\()")  # It excludes the definition of a function.
@@ -60,6 +60,15 @@ def plan_route(direction: Direction, options: CutoverOptions, old: Side, new: Si
                 text = f"{name} cannot use {side.name}: {problem}. Check the proxy's TLS options and its network"
                 is_reason_to_leave = direction == "rollback" and side is old
                 (warnings if is_reason_to_leave else blockers).append(text)
+        if rejections := _json_rejections(report, new, voters[new]):
+            text = f"{new.name} rejects JSON calls from {name}: {rejections}"
+            if report.get("json_clients") and not _all_reject_json(report, voters[old]):
+                blockers.append(
+                    f"{text}. The proxy has relayed such calls. Fix the cause, or stop the JSON clients and then "
+                    f"delete {os.path.join(proxies.directory, 'json-clients')} on the proxy's machine"
+                )
+            else:
+                warnings.append(f"{text}. If all clients use gRPC, no change is needed")
         schemes = [{url.partition(":")[0] for url in each} for each in urls.values()]
         if report["tcp"] and schemes[0] != schemes[1]:
             blockers.append(f"only one cluster uses TLS, and {name} passes TLS through. Restart it without --tcp")
@@ -100,6 +109,26 @@ def _describe_unusable(report: ProxyReport, voters: Sequence[Voter]) -> str:
         elif voter.id and seen["member_id"] and seen["member_id"] not in {each.id for each in voters}:
             problems.append(f"{voter.url} (from there, it leads to the unrelated member {seen['member_id']})")
     return ", ".join(problems)
+
+
+def _json_rejections(report: ProxyReport, side: Side, voters: Sequence[Voter]) -> str:
+    """Return which members would reject JSON calls as the primary and why, or ""."""
+    urls: dict[str, list[str]] = {}
+    for voter in voters:
+        problem = report.get("json_problems", {}).get(voter.url)
+        if problem and not ("common name" in problem and _has_temporary_auth(side)):
+            urls.setdefault(problem, []).append(voter.url)
+    return ", ".join(f"{', '.join(each)} ({problem})" for problem, each in urls.items())
+
+
+def _has_temporary_auth(side: Side) -> bool:
+    """Return whether '--fence auth' has enabled authentication, which ends when the side becomes the primary."""
+    return isinstance(side, RemoteSide) and "password" in (side._active.state_file.get("fence") or {})
+
+
+def _all_reject_json(report: ProxyReport, voters: Sequence[Voter]) -> bool:
+    usable = {each.url for each in voters if each.url and not report["members"][each.url]["problem"]}
+    return bool(usable) and usable <= report.get("json_problems", {}).keys()
 
 
 def _route_command(proxies: Proxies, urls: Sequence[str]) -> str:
