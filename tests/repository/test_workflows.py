@@ -28,12 +28,11 @@ def go_version(text, default_patch):
     return (*map(int, text.split(".")), default_patch)[:3]
 
 
-def test_installed_go_version_satisfies_every_go_module():
-    """actions/setup-go sets GOTOOLCHAIN=local, so Go rejects a module that needs a newer version."""
+def test_installed_go_version_satisfies_every_go_module_that_the_tests_build():
     inputs = toolchain_inputs("actions/setup-go")
     # Without check-latest, "1.26" selects whichever patch release the runner has cached.
     installed = go_version(inputs["go-version"], math.inf if inputs.get("check-latest") else 0)
-    modules = [path for top in ("compat", "peers", "tests", "tools") for path in (ROOT / top).rglob("go.mod")]
+    modules = [path for top in ("compat", "peers", "tests") for path in (ROOT / top).rglob("go.mod")]
     needed = {path: re.search(r"^go (\S+)", path.read_text(), re.MULTILINE)[1] for path in modules}
     assert ROOT / "peers/kine/go.mod" in needed
     assert {path: version for path, version in needed.items() if go_version(version, 0) > installed} == {}

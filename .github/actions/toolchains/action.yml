@@ -12,10 +12,13 @@ runs:
           3.11
     - uses: actions/setup-go@v6
       with:
-        # This action stops Go from downloading a newer toolchain, so the version must satisfy every go.mod.
         go-version: "1.26"
         check-latest: true
         cache-dependency-path: peers/**/go.sum
+    # setup-go forbids toolchain downloads, but the generator of the Kubernetes schemas needs a newer Go.
+    - name: Let Go download a newer toolchain
+      shell: bash
+      run: echo GOTOOLCHAIN=auto >>"$GITHUB_ENV"
     - name: Install micromamba
       shell: bash
       run: |
