@@ -79,8 +79,9 @@ def replay(
         PlanRunner(plan, candidate, snapshot, results, show_values, recorded_version).run(steps)
     _add_notes_and_problems(results, plan.index.failure, recorded_version, version)
     _check_coverage(results, plan.index)
-    # The other features need no warning: keys_only reads are compared, and a recorded client uses no peer URL.
+    # The other features need no warning: reads and watches are compared, and a recorded client uses no peer URL.
     features = {"auth": snapshot.has_auth or candidate.has_auth, "gateway": plan.index.has_json_clients}
+    features |= {"headers": True, "tls": True}
     changes = crossed_changes([recorded_version], version, lambda each: features.get(each, False))
     if changes:
         results.notes.append(

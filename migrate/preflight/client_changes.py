@@ -23,6 +23,8 @@ def may_use(cluster: ClusterFacts, feature: Feature) -> bool:
     """Return False only if the cluster's settings show that no client uses ``feature``."""
     if feature == "auth":
         return bool(cluster.auth_enabled)
+    if feature == "tls":
+        return any(cluster.tls.get(each) for each in ("trusted-ca-file", "client-cert-auth"))
     return feature != "gateway" or not any(map(_NO_GATEWAY.fullmatch, cluster.argv))
 
 
@@ -31,7 +33,7 @@ def compare_versions(
 ) -> Iterator[Finding]:
     """Report the changes between the versions ``old`` and ``new``. ``new`` is "" if it is not known yet."""
     if changes := crossed_changes(old, new or CURRENT.version, partial(may_use, source), pyetcd):
-        condition = "" if new else "the new members' version is not known yet. Depending on that version, "
+        condition = "" if new else "the new version is not known yet. Depending on that version, "
         yield Finding(SUBJECT, level, condition + describe_upgrade(old, new or "a later release", changes))
 
 

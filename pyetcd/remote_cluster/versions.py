@@ -9,7 +9,7 @@ from collections.abc import Callable, Collection
 from typing import Literal, NamedTuple
 
 Version = tuple[int, int, int]
-Feature = Literal["auth", "gateway", "keys_only", "peer_urls"]
+Feature = Literal["auth", "gateway", "headers", "keys_only", "peer_urls", "tls", "watch"]
 PyetcdSides = Literal["", "new", "both"]
 
 
@@ -197,6 +197,21 @@ CLIENT_CHANGES = (
         "clients on peer URLs", "peer_urls", "Peer URLs do not serve gRPC clients", ((3, 6, 0),), is_emulated=False
     ),
     ClientChange("keys_only leases", "keys_only", "A Range with keys_only omits the keys' lease IDs", ((3, 7, 0),)),
+    ClientChange(
+        "SHA-1 certificates",
+        "tls",
+        "A client certificate that is signed with SHA-1 is rejected",
+        ((3, 4, 25), (3, 5, 8)),  # These releases were the first to be built with Go 1.18 or later.
+    ),
+    ClientChange(
+        "connection header", "headers", "A gRPC request with a 'connection' header fails", ((3, 4, 28), (3, 5, 10))
+    ),
+    ClientChange(
+        "negative watch revisions",
+        "watch",
+        "A Watch from revision -1 is canceled",
+        ((3, 4, 38), (3, 5, 24), (3, 6, 6)),
+    ),
 )
 CHECK_ADVICE = (
     "To check an application, use 'pyetcd compat record' and 'pyetcd compat replay', and start the application with "

@@ -1,24 +1,30 @@
 """The table of etcd changes that can break clients agrees with etcd's binaries and with the manual."""
 
 import json
-from contextlib import closing
-from http.client import HTTPConnection
+import ssl
+import subprocess
+from contextlib import closing, suppress
+from http.client import HTTPConnection, HTTPSConnection
 
 import grpc
 import pytest
 
+from pyetcd.grpc_client.pipelined_calls import PipelinedCalls
+from pyetcd.launch.certificates import Authority
+from pyetcd.remote_cluster.connection_settings import read_endpoints
 from pyetcd.remote_cluster.versions import CLIENT_CHANGES, crossed_changes, parse_version
 from tests.compat.replay.replaying import RawClient
 from tests.histories.cluster import program
 from tests.plugins.cleanup import after_test
-from tests.servers import LOW_BCRYPT_COST, Server
+from tests.servers import LOW_BCRYPT_COST, Server, free_ports
 from tests.upstream_tools import ROOT
 
 
 @pytest.mark.parametrize(
     ("old", "new", "expected"),
     [
-        ("3.5.16", "3.5.27", []),
+        ("3.5.16", "3.5.23", []),
+        ("3.5.16", "3.5.27", ["negative watch revisions"]),
         ("3.5.33", "3.5.33", []),
         ("3.7.1", "3.7.5", []),
         ("3.7.1", "3.5.33", []),
@@ -66,10 +72,34 @@ def gateway_error(server, path, body="{}"):
         return json.load(connection.getresponse())
 
 
+def rejects_connection_header(server):
+    (endpoint,) = read_endpoints([server.endpoint])
+    with closing(
+        PipelinedCalls(endpoint, "/grpc.health.v1.Health/Check", [("connection", "keep-alive")], None)
+    ) as calls:
+        return calls.start(b"", 60).exception() is not None
+
+
+def rejects_certificate(authority, port, digest):
+    """Sign a certificate with OpenSSL, because the cryptography package cannot sign with SHA-1."""
+    pair = authority.issue(digest, "app")
+    signer = "-CA", authority.file, "-CAkey", authority.folder / "ca.key", "-set_serial", "7"
+    request = subprocess.check_output(["openssl", "req", "-new", "-key", pair.key, "-subj", "/CN=app"])
+    subprocess.check_output(["openssl", "x509", "-req", "-out", pair.cert, f"-{digest}", *signer], input=request)
+    context = ssl.create_default_context(cafile=authority.file)
+    context.set_ciphers("DEFAULT:@SECLEVEL=0")
+    context.load_cert_chain(*pair)
+    with suppress(OSError), closing(HTTPSConnection("127.0.0.1", port, timeout=60, context=context)) as connection:
+        connection.request("GET", "/version")
+        return not connection.getresponse().read()
+    return True
+
+
 def observe(server):
     """Return the server's version and, for each change, whether each affected request shows the new behavior."""
     anonymous = connect(server.endpoint)
     status = anonymous("Maintenance.Status")
+    rejects_negative_watch = anonymous.watch().create(key=b"r", start_revision=-1).canceled
     anonymous("Lease.LeaseGrant", ID=1, TTL=3600)
     anonymous("KV.Put", key=b"secret", lease=1)
     for name in ("root", "app"):
@@ -124,12 +154,20 @@ def observe(server):
         "JSON gateway requests": rejected,
         "clients on peer URLs": [bool(peer_error)],
         "keys_only leases": [not root("KV.Range", key=b"secret", keys_only=True).kvs[0].lease],
+        "connection header": [rejects_connection_header(server)],
+        "negative watch revisions": [rejects_negative_watch],
     }
 
 
 @pytest.mark.all
 @pytest.mark.parametrize("release", ["3.4.16", "3.5.16", "3.5", "3.6.0", "3.6", "3.7", "3.7.5", "pyetcd"])
 def test_server_shows_exactly_the_changes_that_the_table_lists_for_its_version(tmp_path, release):
-    with Server(program(release), tmp_path, [LOW_BCRYPT_COST]) as server:
+    server, authority, port = Server(program(release), tmp_path), Authority(tmp_path / "ca"), next(free_ports)
+    pair = authority.server()
+    tls = f"--cert-file={pair.cert}", f"--key-file={pair.key}", f"--trusted-ca-file={authority.file}"
+    server.flags = (LOW_BCRYPT_COST, f"--listen-client-urls={server.url},https://127.0.0.1:{port}", *tls)
+    with server:
         version, observed = observe(server)
+        assert not rejects_certificate(authority, port, "sha256")
+        observed["SHA-1 certificates"] = [rejects_certificate(authority, port, "sha1")]
     assert observed == {each.name: [each.is_in(version)] * len(observed[each.name]) for each in CLIENT_CHANGES}

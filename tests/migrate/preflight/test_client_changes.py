@@ -79,7 +79,7 @@ def test_crossed_changes_cause_one_warning_with_the_requests_and_advice(method, 
 @pytest.mark.parametrize(
     ("source", "new"),
     [
-        (cluster("3.6.0"), "3.6.14"),
+        (cluster("3.6.6"), "3.6.14"),
         (cluster("3.6.14", auth=True), "3.6.14"),
         (cluster("3.7.1", auth=MigrateError("this fact must not be read")), "3.7.5"),
         (cluster("3.5.13", is_kine=True), "3.7.1"),
