@@ -71,7 +71,7 @@ def local_counters(calls: Iterable[tuple[str, bool, int, int]]) -> Counters:
         method = _counted_name(*path.split("/")[1:])
         counters.started[method] += started
         counters.handled[method] += handled
-        counters.requests["unknown"] += started
+        counters.requests["unknown"] += started * (method != "MemberList")  # The check of a proxy sends that call.
         counters.streams["unknown"] += started * is_stream
     return counters
 

@@ -26,7 +26,6 @@ from tests.servers import command_under_test, etcdctl
 from tests.upstream_tools import require_tool
 
 OLD, NEW = "http://127.0.0.1:1", "http://127.0.0.1:2"
-UNKNOWN_VERSION = pytest.mark.xfail(strict=True, reason="The JSON gateway ignores the declared API version.")
 
 
 def start_server(folder, *flags, name="etcd"):
@@ -42,7 +41,7 @@ def post(endpoint, path="/v3/maintenance/status", **headers):
 
 
 @pytest.mark.all
-@pytest.mark.parametrize("name", ["etcd", "etcd-3.5", pytest.param("pyetcd", marks=UNKNOWN_VERSION)])
+@pytest.mark.parametrize("name", ["etcd", "etcd-3.5", "pyetcd"])
 def test_requests_of_the_check_write_nothing_and_do_not_count_as_clients(tmp_path, name):
     def requests():
         return parse_counters(get(server.endpoint, "/metrics")[1].encode()).requests

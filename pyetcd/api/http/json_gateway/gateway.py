@@ -120,7 +120,7 @@ class JSONGateway:
             responder = StreamResponder(writer, route.response, self._errors)
             trailers = False
         peer = str(writer.peer)  # drops the certificate's common name, which grants no permissions through the gateway
-        call = GatewayCall(method, fields, peer, responder, self._traffic, self._on_error)
+        call = GatewayCall(self._router.variant(fields, method), fields, peer, responder, self._traffic, self._on_error)
         writer.on_lost = call.cancel
         writer.on_end = partial(call.client_ended, self._has_leader)
         writer.on_drain = call.drained
