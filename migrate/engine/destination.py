@@ -61,7 +61,7 @@ class Rules:
 
 TO_OLD_CLUSTER = Rules(
     task=REVERSE_REPLICATION,
-    label="the old cluster",
+    label="the source",
     position_key="reverse_at",
     identity_key="cluster",
     undoes_at_once=True,

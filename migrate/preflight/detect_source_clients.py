@@ -28,7 +28,7 @@ RENEWALS_PER_TTL = 3  # etcd's client libraries renew a lease after a third of i
 MAX_LEASES = 200
 MAX_KEYS = 10  # The maximum number of keys that are reported for one lease.
 STREAMS = {"Watch": "watch stream", "LeaseKeepAlive": "lease renewal stream", "Observe": "election observer"}
-NEW_MEMBER = "the new member"
+NEW_MEMBER = "the mirror"
 LOSE_LOCKS = "These clients lose their leases, locks and leadership unless they connect to {target}"
 FENCE_EFFECTS = {
     "auth": "'--fence auth' revokes the write permissions of clients that stay on the source, so their writes fail. "

@@ -107,10 +107,10 @@ def compare_quota(quota_bytes: int, source_bytes: int) -> Finding:
     quota = quota_bytes or DEFAULT_QUOTA
     flag = f"--quota-backend-bytes={sufficient_quota(source_bytes)}"
     if 0 < quota <= source_bytes:
-        text = f"the source has {format_size(source_bytes)} of data, but the new member's quota is {format_size(quota)}"
+        text = f"the source has {format_size(source_bytes)} of data, but the new quota is {format_size(quota)}"
         return Finding("quota", BLOCKER, f"{text}; the member needs {flag}")
     if 0 < quota * NEARLY_FULL <= source_bytes:
-        text = f"the source's {format_size(source_bytes)} nearly fill the new member's quota of {format_size(quota)}"
+        text = f"the source's {format_size(source_bytes)} nearly fill the new quota of {format_size(quota)}"
         return Finding("quota", WARNING, f"{text}; the member needs {flag}")
     return Finding(
         "quota", OK, f"{format_size(source_bytes)} of {format_size(quota)} used" if quota > 0 else "unlimited"
@@ -124,7 +124,7 @@ def check_ports(listen_urls: Sequence[str]) -> Iterator[Finding]:
         problems = [f"cannot listen on {url}: {problem}" for url in urls if (problem := _try_listen(url, sockets))]
     yield from (Finding("ports", BLOCKER, each) for each in problems)
     if urls and not problems:
-        yield Finding("ports", OK, f"the new member can listen on {', '.join(urls)}")
+        yield Finding("ports", OK, f"the mirror can listen on {', '.join(urls)}")
 
 
 def is_port_in_use(url: str) -> bool:

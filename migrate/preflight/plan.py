@@ -33,20 +33,20 @@ PRESERVED = (
     "users, roles, permissions and password hashes",
 )
 NOT_PRESERVED = (
-    "cluster and member IDs (the new member has its own IDs)",
+    "cluster and member IDs (the mirror has its own IDs)",
     "auth tokens (clients authenticate again)",
     "alarms (they belong to the old members)",
     "open connections and watches (clients must reconnect to the new address, and resume from their last revision)",
 )
 KINE_PRESERVED = (
     "all keys, with their values, create revisions and mod revisions (a mod revision is a Kubernetes resourceVersion)",
-    "the TTL of each key that has a TTL (the full TTL starts again when the new member begins to accept writes)",
+    "the TTL of each key that has a TTL (the full TTL starts again when the mirror begins to accept writes)",
 )
 KINE_STEPS = (
     "check that the replication lag is small and that a recent verification has passed",
     "check that clients have stopped writing to kine, because kine cannot block writes",
     "wait until the mirror reaches kine's latest revision",
-    "make this member the primary and complete the migration; writes are not replicated back to kine",
+    "make the mirror the primary and complete the migration; writes are not replicated back to kine",
 )
 FENCES = {
     "auth": (
@@ -66,14 +66,6 @@ FENCES = {
         "source"
     ),
 }
-
-
-CHECK_APPLICATIONS = (
-    "check your applications before you migrate:",
-    "  record the applications' traffic with 'pyetcd compat record', and replay it on pyetcd with 'pyetcd compat "
-    "replay'",
-    "  see 'pyetcd help compat'",
-)
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,10 +100,6 @@ class Plan(PlanResult):
             return []
         return list(KINE_STEPS) if self.is_kine else cutover_steps(self.fence)
 
-    @property
-    def advice(self) -> tuple[str, ...]:
-        return CHECK_APPLICATIONS
-
     def as_dict(self) -> dict[str, Any]:
         return {
             **self.result_fields(),
@@ -121,12 +109,8 @@ class Plan(PlanResult):
             "usage": self.usage and self.usage.as_dict(),
         }
 
-    def text(self) -> str:
-        lines = ["preserved:", *(f"  {each}" for each in self.preserved)]
-        lines += ["not preserved:", *(f"  {each}" for each in self.not_preserved)]
-        if self.steps:
-            lines += ["cutover steps:", *(f"  {n}. {step}" for n, step in enumerate(self.steps, 1))]
-        return self.format_with_findings([*lines, *self.advice])
+    def text(self, next_command: str = "") -> str:
+        return self.format_with_findings(["Next, run:", next_command] if next_command and self.possible else [])
 
 
 def cutover_steps(fence: str) -> list[str]:
@@ -137,9 +121,9 @@ def cutover_steps(fence: str) -> list[str]:
         "wait until the mirror reaches the source's latest revision",
         "synchronize leases and their remaining TTLs, users, roles and the compact revision",
         "compare the hashes of the source and the mirror at the source's latest revision",
-        "make this member the primary: start accepting writes, and start expiring leases",
+        "make the mirror the primary: start accepting writes, and start expiring leases",
         "undo these steps automatically if the write pause exceeds --max-pause",
-        "replicate this member's writes to the old cluster until you run 'rollback' or 'stop --complete'",
+        "replicate the mirror's writes to the source until you run 'rollback' or 'stop --complete'",
     ]
 
 

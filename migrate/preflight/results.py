@@ -43,4 +43,4 @@ class PlanResult:
         """Return a text report with the result of each check, the additional ``lines``, and the overall result."""
         found = [f"{each.level:8} {each.subject}: {each.text}" for each in self.findings]
         end = "possible" if self.possible else "not possible: fix the blockers listed above"
-        return "\n".join([*found, "", *lines, "", end])  # Scripts may compare the last line.
+        return "\n\n".join(filter(None, ["\n".join(found), "\n".join(lines), end]))  # Scripts compare the last line.

@@ -27,7 +27,7 @@ from .context import Context
 from .detect_source_clients import fence_effect
 from .facts import ClusterFacts
 from .results import BLOCKER, OK, WARNING, Finding
-from .target_checks import MoveContext
+from .target_checks import MoveContext, if_usable
 from .tls_comparison import compare_tls
 
 DATA_FIXES = versions.CRASH_CONSISTENCY, versions.EVENTS_AFTER_COMPACTION, versions.FUTURE_WATCH
@@ -36,6 +36,7 @@ SHORT_TTL = 10
 MAX_LEASES = 200
 ONCE_ADVICE = "To copy the source's data without a cutover, pass --once"
 KINE_WARNING = "kine cannot block writes, so stop the API server before the cutover. The cutover cannot be rolled back"
+PROXY_REMEDIES = {"client-crl-file": "the same option", "client-cert-allowed-hostname": "--tcp"}
 CLOCK = Finding(
     "clock",
     OK,
@@ -49,9 +50,13 @@ def check_members(context: Context) -> Iterator[Finding]:
     source, probes = context.source.client, context.source.probes
     failed = {name: each for name, each in probes.items() if not isinstance(each, rpc.StatusResponse)}
     causes = explain_unusable(source, dict(failed))
+    explained: set[str] = set()
     for name, probe in probes.items():
         if isinstance(probe, rpc.StatusResponse):
-            yield Finding(f"member {name}", *_member(probe))
+            level, text = _member(probe)
+            summary, _, notes = text.partition("; ")
+            yield Finding(f"member {name}", level, f"{summary}; see above" if notes and notes in explained else text)
+            explained.add(notes)
         else:
             problem = "does not respond" if is_retryable(probe) else "rejected the status request"
             yield Finding(f"member {name}", WARNING, f"{problem}: {causes[name]}")
@@ -69,7 +74,7 @@ def _member(status: rpc.StatusResponse) -> tuple[str, str]:
     if version < versions.OLDEST_SOURCE:
         return BLOCKER, f"version {status.version!r} is not supported; upgrade the source to etcd 3.4 or later"
     if status.isLearner:
-        return WARNING, f"{text}; this member is a learner, so the mirror does not replicate from it"
+        return WARNING, f"{text}; this member is a learner, so the migration does not replicate from it"
     notes = []
     if not versions.WATCH_PROGRESS.is_in(status.version):
         fixed = versions.WATCH_PROGRESS.first_release(status.version)
@@ -194,7 +199,7 @@ def check_alarms(context: Context) -> Iterator[Finding]:
             "alarms",
             WARNING,
             "NOSPACE: the source is full, because its database has reached the storage quota. You can still copy the "
-            "source. The new member does not inherit the source's NOSPACE alarm",
+            "source. A mirror does not inherit the source's NOSPACE alarm",
         )
     else:
         text = (
@@ -302,7 +307,7 @@ def check_leases(context: Context) -> Iterator[Finding]:
     shortest = min((each.grantedTTL for each in sample), default=0)
     text = f"{len(ids)} active" + (f"; the shortest TTL is {shortest} s" if shortest else "")
     if 0 < shortest < SHORT_TTL:
-        text += ", so clients must reconnect to the new member within that time after the cutover"
+        text += ", so clients must reconnect within that time after the cutover"
     yield Finding("leases", WARNING if 0 < shortest < SHORT_TTL else OK, text)
 
 
@@ -312,14 +317,32 @@ def check_tls(context: Context) -> Iterator[Finding]:
         yield from compare_tls(context.source.tls, context.tls)
 
 
+def check_certificate_restrictions(context: Context) -> Iterator[Finding]:
+    """Warn about rules that the members cannot enforce behind the proxy, because they see only its certificate."""
+    clusters = {"the source": context.source} if context.fence else {}
+    if clusters and isinstance(context, MoveContext) and if_usable(context):
+        clusters["the target"] = context.running_target
+    for name, cluster in clusters.items():
+        for flag, remedy in PROXY_REMEDIES.items():
+            if cluster.tls.get(flag):
+                text = (
+                    f"{name} has --{flag}, which the clients of etcd_proxy.py would bypass. Run the proxy with {remedy}"
+                )
+                yield Finding("proxy TLS", WARNING, text)
+
+
 def check_clients(context: Context) -> Iterator[Finding]:
     """Report the clients of the source, and what a cutover would do to the clients that stay connected."""
     usage = context.source.usage
     level = WARNING if usage.has_clients else OK
     yield from (Finding(what, level if what == "direct clients" else OK, text) for what, text in usage.describe())
     if context.fence:
-        target = "the target" if context.method == "move" else "the new member"
+        target = "the target" if context.method == "move" else "the mirror"
         effect = fence_effect(context.fence, bool(context.source.auth_enabled), target)
+        effect += (
+            ". 'cutover --proxy' routes the clients of etcd_proxy.py, which also count as direct here"
+            * usage.has_clients
+        )
         yield Finding("clients that stay connected to the source after the cutover", level, effect)
 
 

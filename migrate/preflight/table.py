@@ -92,6 +92,7 @@ CHECKS = (
     Check("migration lock", source.check_migration_lock, if_quorum, mirror=WARNS_AT_START, move=WARNS_AT_START),
     Check("direction", source.check_not_retired, if_quorum, move=BEFORE_COPY),
     Check("TLS", source.check_tls, mirror=WARNS_AT_START),
+    Check("proxy TLS", source.check_certificate_restrictions, if_etcd, WARNING, mirror=PLAN_ONLY, move=PLAN_ONLY),
     Check("certificates", lambda each: each.certificates, always, mirror=PLAN_ONLY),
     Check("disk", machine.check_disk, mirror=WARNS_AT_START),
     Check("quota", machine.check_quota, mirror=WARNS_AT_START),

@@ -103,7 +103,7 @@ def check_tokens_at_rollback(context: MoveContext) -> Iterator[Finding]:
     is_ahead = target.auth_enabled and target.status.raftIndex > old.status.raftIndex
     if is_ahead and _may_have_simple_tokens(target) and _waits_for_tokens(old):
         text = (
-            "clients that have logged in with a password can hang on the old cluster, because it does not respond to "
+            "clients that have logged in with a password can hang on the source, because it does not respond to "
             "the target's auth tokens. Restart those clients when they switch"
         )
         yield Finding("auth tokens", WARNING, text)

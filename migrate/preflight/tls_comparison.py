@@ -81,9 +81,7 @@ def _requires_certificate(url: str, access: AccessSettings) -> bool:
     return False
 
 
-def compare_tls(
-    source: TLSFlags, new: TLSFlags, name: str = "the new member", url_option: str = ""
-) -> Iterator[Finding]:
+def compare_tls(source: TLSFlags, new: TLSFlags, name: str = "the mirror", url_option: str = "") -> Iterator[Finding]:
     """Yield a warning for each kind of connection that ``new`` protects less well than ``source``.
 
     ``url_option`` is the option that sets the new member's URLs, if the server flags do not.

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from collections import Counter
 from dataclasses import replace
 from functools import partial
 from math import inf
@@ -20,12 +21,12 @@ from ..state.operation_mutex import OperationLock
 from ..state.state_file import StateFile
 from ..state.states import PRIMARY_STATES, State
 from ..switch.bypassing_clients import ACCEPT
+from ..switch.client_effects import describe_ended_calls, describe_silent_members, describe_undo_causes
 from ..switch.health import is_unavailable
 from ..switch.options import PROXY_MAX_PAUSE, CutoverOptions, Direction
 from ..switch.preconditions import (
     REQUIRED_STATES,
     Inspection,
-    Names,
     Precondition,
     Readings,
     all_blockers_transient,
@@ -55,7 +56,7 @@ WILL_VERIFY = Precondition(True, "the cutover will verify the data first, becaus
 class Target(Protocol):
     """The side to which a migration moves the clients: a local mirror or a remote cluster."""
 
-    names: Names
+    name: str  # "the mirror" or "the target"
 
     def steps(self, options: CutoverOptions) -> list[str]:
         """Return the steps of a cutover. Raises MigrateError if the options do not suit this target."""
@@ -111,7 +112,7 @@ class CutoverCoordinator:
             options = replace(options, max_pause=PROXY_MAX_PAUSE)
         has_new_route = request.get("route_command") or request.get("proxy")
         is_repeated = (self._state_file.state in PRIMARY_STATES) == (switch == "cutover")
-        if is_repeated and has_new_route and not request.get("dry_run") and self._has_failed_route():
+        if is_repeated and has_new_route and not request.get("dry_run") and self._has_failed_route(switch):
             self.router.correct_route(options)
             return {**self._state_file.get(switch), "old_cluster": self._fence.describe_access()}
         steps = {"steps": with_routing(self.target.steps(options), options)} if switch == "cutover" else {}
@@ -146,15 +147,15 @@ class CutoverCoordinator:
         return {**report, "warnings": warnings} if warnings else report
 
     def conditions(self, switch: Direction, options: CutoverOptions) -> list[Precondition]:
-        return switch_conditions(switch, self._state_file.state, self.target.names, self.target.readings(), options)
+        return switch_conditions(switch, self._state_file.state, self.target.name, self.target.readings(), options)
 
     def _operator_conditions(self, switch: Direction, options: CutoverOptions) -> list[Precondition]:
         """Return the preconditions, but count those as met that the command will meet by itself."""
         found = self.conditions(switch, options)
         return [WILL_VERIFY if options.proxy and each.needs_verification else each for each in found]
 
-    def _has_failed_route(self) -> bool:
-        return self.router.is_pending and self._state_file.get("pending_route") == self._state_file.get("routing")
+    def _has_failed_route(self, switch: Direction) -> bool:
+        return self.router.is_pending and self._state_file.get(switch) is not None
 
     def _dry_run(self, switch: Direction, options: CutoverOptions, conditions: list[Precondition]) -> dict[str, Any]:
         if self._state_file.state is not REQUIRED_STATES[switch] or not self._are_both_available():
@@ -163,11 +164,17 @@ class CutoverCoordinator:
         old, new, _ = self.target.switch_parts(options)
         blockers, warnings = self._inspect(switch, options, old, new)
         clients = old.describe_clients(new.name) if switch == "cutover" else {"warnings": []}
-        route = plan_route(switch, options, old, new)[1]
+        calls = old.open_calls()
+        plan, route = plan_route(switch, options, old, new)
         if options.proxy and not route.blockers:
             conditions = [*conditions, Precondition(True, f"every proxy can use {new.name}")]
         blockers += route.blockers
         warnings += [*route.warnings, *dry_run_warnings(options, old, new)]
+        warnings += [*describe_ended_calls(old, calls), *describe_silent_members(old), *describe_silent_members(new)]
+        if options.proxy and old.checks_hold and calls and not route.blockers:
+            # Only a call that was open both before and after the proxies' count can be compared with that count.
+            lasting = calls & (old.open_calls() or Counter())
+            warnings += describe_undo_causes(old.name, lasting, plan.streams, options)
         found = conditions_as_json([*conditions, *(Precondition(False, text) for text in blockers)])
         return {**found, **clients, "warnings": list(dict.fromkeys(warnings + clients["warnings"]))}
 
@@ -230,7 +237,7 @@ class CutoverCoordinator:
     def _require_clients_moved(self, request: dict[str, Any]) -> list[str]:
         self.target.poll_health()
         if request.get("unfence") and (readings := self.target.readings()) and is_unavailable(readings.target_problems):
-            return ["The target is unavailable. If it is lost, point the clients at the old cluster"]
+            return ["The target is unavailable. If it is lost, point the clients at the source"]
         prefix = bytes.fromhex(self._state_file.get("prefix_hex", ""))
         found = review_completion(
             self._fence.source, prefix, self.target.replicated_leases(), self.target.forwarded_renewals

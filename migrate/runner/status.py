@@ -64,7 +64,7 @@ def _fields(m: RunningMigration) -> Iterator[tuple[str, Any]]:
     yield from m.target_fields(state)
     yield "verify", None if m.verification is None else m.verification.status()
     yield "old_cluster", m.fence.describe_access() if state in PRIMARY_STATES else None
-    routing = m.state_file.get("routing")
+    routing = None if "forced" in m.state_file.get("cutover", {}) else m.state_file.get("routing")
     yield "routed_by", routing and ("proxy" if "proxy" in routing else "command")
     yield "route_error", m.errors.stall_reason(ROUTE) or None
     yield "stands_still", m.errors.stalls() or None

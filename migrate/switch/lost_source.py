@@ -66,7 +66,7 @@ def source_condition(
     own_urls: Sequence[str] = (),
     *,
     is_assumed: bool = False,
-    target: str = "the new member",
+    target: str = "the mirror",
 ) -> Precondition:
     """Check that the source cannot accept writes.
 
@@ -102,7 +102,7 @@ def source_condition(
     return judge(probes, members, target)
 
 
-def judge(probes: Mapping[str, Probe], members: Sequence[SourceMember], target: str = "the new member") -> Precondition:
+def judge(probes: Mapping[str, Probe], members: Sequence[SourceMember], target: str = "the mirror") -> Precondition:
     """Decide from the answer of each address whether the source is lost."""
     texts = {address: f"{address} {probe.answer.value}" for address, probe in sorted(probes.items())}
     alive = [text for address, text in texts.items() if probes[address].answer not in CANNOT_WRITE]

@@ -22,7 +22,7 @@ from .options import CutoverOptions, Direction
 VERIFY = "run 'pyetcd migrate verify'"
 REQUIRED_STATES = {"cutover": State.FOLLOWING, "rollback": State.REVERSING}
 IF_TARGET_LOST = (
-    "if the target is permanently lost, reopen the old cluster with 'pyetcd migrate stop --complete --unfence', and "
+    "if the target is permanently lost, reopen the source with 'pyetcd migrate stop --complete --unfence', and "
     "restart the clients there. The latest writes may be missing"
 )
 IF_LOST = "if the source is permanently lost, run 'pyetcd migrate cutover --force'"
@@ -58,13 +58,6 @@ class Inspection(NamedTuple):
         return Inspection([f"{'; '.join(self.blockers)}. {advice}"] if self.blockers else [], self.warnings)
 
 
-class Names(NamedTuple):
-    """What messages call the target as a copy of the source, and as a server."""
-
-    replica: str
-    server: str
-
-
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Readings:
     """The monitored values of a migration that replicates. The lag belongs to the current direction."""
@@ -79,36 +72,36 @@ class Readings:
 
 
 def switch_conditions(
-    direction: Direction, state: State, names: Names, readings: Readings | None, options: CutoverOptions
+    direction: Direction, state: State, target: str, readings: Readings | None, options: CutoverOptions
 ) -> list[Precondition]:
     if state is not REQUIRED_STATES[direction] or readings is None:
-        return [Precondition(False, _describe_wrong_state(direction, state, names))]
+        return [Precondition(False, _describe_wrong_state(direction, state, target))]
     behind, conflict = readings.lag_revisions, readings.lock_conflict
     if direction == "cutover":
         conditions = [
-            Precondition(True, f"{names.replica} is replicating from the source"),
+            Precondition(True, f"{target} is replicating from the source"),
             *verification_conditions(readings.verification, options),
-            lag_condition(names.replica, behind, readings.lag_seconds, options.max_lag, options.max_lag_seconds),
+            lag_condition(target, behind, readings.lag_seconds, options.max_lag, options.max_lag_seconds),
             *health_conditions("the source", readings.source_problems, f" ({IF_LOST})"),
-            *health_conditions(names.server, readings.target_problems),
+            *health_conditions(target, readings.target_problems),
             # The lock of the previous process can still be visible for a moment.
             Precondition(not conflict, conflict or "no other migration holds the migration lock", transient=True),
         ]
         if is_unavailable(readings.source_problems):  # Every task stalls then, and the list would hide the cause.
             return conditions
     else:
-        text = f"the old cluster is {behind} revisions behind (limit: {options.max_lag})"
+        text = f"the source is {behind} revisions behind (limit: {options.max_lag})"
         # A full target is a reason to roll back, so its alarms are no obstacle.
         outages: list[str] = [each for each in readings.target_problems if isinstance(each, Outage)]
         conditions = [
             Precondition(behind <= options.max_lag, text, transient=True),
-            *health_conditions("the old cluster", readings.source_problems),
-            *(health_conditions(names.server, outages, f" ({IF_TARGET_LOST})") if outages else ()),
+            *health_conditions("the source", readings.source_problems),
+            *(health_conditions(target, outages, f" ({IF_TARGET_LOST})") if outages else ()),
         ]
     return [*conditions, *stall_conditions(readings.errors)]
 
 
-def _describe_wrong_state(direction: Direction, state: State, names: Names) -> str:
+def _describe_wrong_state(direction: Direction, state: State, target: str) -> str:
     if direction == "rollback":
         return (
             f"cannot roll back in the state '{state.value}'. A rollback is possible only after the cutover and before "
@@ -116,8 +109,8 @@ def _describe_wrong_state(direction: Direction, state: State, names: Names) -> s
         )
     problem = f"cannot cut over in the state '{state.value}'"
     if state in PRIMARY_STATES:
-        return f"{problem}, because {names.server} is already the primary"
-    return f"{problem}. {names.replica.capitalize()} must be replicating from the source (state 'following')"
+        return f"{problem}, because {target} is already the primary"
+    return f"{problem}. {target.capitalize()} must be replicating from the source (state 'following')"
 
 
 def list_blockers(conditions: Iterable[Precondition]) -> list[str]:

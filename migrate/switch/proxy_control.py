@@ -42,8 +42,9 @@ class ProxyReport(TypedDict):
     tcp: bool
     ticket: str
     members: dict[str, MemberReport]
-    json_clients: NotRequired[bool]  # Earlier versions of the script omit both JSON fields.
+    json_clients: NotRequired[bool]  # Earlier versions of the script omit the last three fields.
     json_problems: NotRequired[dict[str, str]]
+    streams: NotRequired[int]
 
 
 class Outcome(NamedTuple):

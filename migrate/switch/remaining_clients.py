@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import closing, suppress
 from dataclasses import dataclass
@@ -126,6 +127,13 @@ class RemainingClients:
             usage = self._activity.usage
             return min((each.ttl for each in (*usage.renewed_leases, *usage.possibly_renewed_leases)), default=0)
         return 0
+
+    def open_calls(self) -> Counter[str] | None:
+        with suppress(*EXPECTED_ERRORS), closing(MemberMetrics(self._cluster)) as metrics:
+            if reading := metrics.read():
+                calls = sum((each.started - each.handled for each in reading.values()), Counter[str]())
+                return calls - Counter(Watch=1, LeaseKeepAlive=self._own_renewals())
+        return None
 
     def _review_open_cluster(self, found: Inspection) -> None:
         activity, fence = self._activity, f"'--fence {self._options.fence}'"
@@ -254,7 +262,7 @@ def review_completion(
     old_cluster: ClusterClient, prefix: bytes, leases: list[int], forwarded_renewals: Callable[[], int] = lambda: 0
 ) -> Inspection:
     """Look for clients of the old cluster. They appear to have moved, because replication keeps their data current."""
-    name = "the old cluster"
+    name = "the source"
     if prefix:
         return Inspection([], [not_checked(name, "its metrics also count the clients of other prefixes")])
     try:

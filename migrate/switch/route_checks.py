@@ -34,6 +34,7 @@ class RoutePlan(NamedTuple):
     source: Sequence[str]
     target: Sequence[str]
     tickets: Mapping[str, str]
+    streams: int | None = None  # The endless calls that the proxies carry, if every proxy can count them.
 
 
 def plan_route(direction: Direction, options: CutoverOptions, old: Side, new: Side) -> tuple[RoutePlan, Inspection]:
@@ -74,7 +75,9 @@ def plan_route(direction: Direction, options: CutoverOptions, old: Side, new: Si
             blockers.append(f"only one cluster uses TLS, and {name} passes TLS through. Restart it without --tcp")
         elif report["tcp"] and "https" in schemes[1]:
             warnings.append(TCP_WITH_TLS.format(name=new.name))
-    plan = RoutePlan(urls[source], urls[target], {host: each["ticket"] for host, each in reports.items()})
+    tickets = {host: each["ticket"] for host, each in reports.items()}
+    counts = [each["streams"] for each in reports.values() if "streams" in each]
+    plan = RoutePlan(urls[source], urls[target], tickets, sum(counts) if len(counts) == len(reports) else None)
     return plan, Inspection(blockers, [capitalize_first(text) for text in warnings])
 
 
@@ -116,14 +119,9 @@ def _json_rejections(report: ProxyReport, side: Side, voters: Sequence[Voter]) -
     urls: dict[str, list[str]] = {}
     for voter in voters:
         problem = report.get("json_problems", {}).get(voter.url)
-        if problem and not ("common name" in problem and _has_temporary_auth(side)):
+        if problem and not ("common name" in problem and isinstance(side, RemoteSide) and side.has_temporary_auth):
             urls.setdefault(problem, []).append(voter.url)
     return ", ".join(f"{', '.join(each)} ({problem})" for problem, each in urls.items())
-
-
-def _has_temporary_auth(side: Side) -> bool:
-    """Return whether '--fence auth' has enabled authentication, which ends when the side becomes the primary."""
-    return isinstance(side, RemoteSide) and "password" in (side._active.state_file.get("fence") or {})
 
 
 def _all_reject_json(report: ProxyReport, voters: Sequence[Voter]) -> bool:

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import time
+from collections import Counter
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import Any
 
 import grpc
 from pyetcd.remote_cluster.client import ClusterClient
+from pyetcd.remote_cluster.compaction import is_revision_compacted
 from pyetcd.remote_cluster.leases import describe_leases
 
 from ..engine.leases import renew_leases
@@ -44,6 +46,7 @@ class Side:
     name: str  # What messages call this side, such as "the source".
     connections: Sequence[ClusterClient] = ()
     can_follow = True  # Whether the side can receive the writes of the next primary.
+    checks_hold = False  # Whether a client that bypasses the proxy undoes the switch.
 
     @property
     def urls(self) -> Sequence[str]:
@@ -77,6 +80,14 @@ class Side:
     def shortest_renewed_ttl(self) -> int:
         """Return the shortest granted TTL among the leases that clients may be renewing, or 0."""
         return 0
+
+    def open_calls(self) -> Counter[str] | None:
+        """Return the number of open calls of clients by method, or None if no member reports them."""
+        return None
+
+    def is_compacted(self) -> bool:
+        """Return whether a client that resumes an old watch after the switch can get the compaction error."""
+        return False
 
     def describe_fence(self) -> dict[str, Any]:
         return {}
@@ -135,6 +146,11 @@ class RemoteSide(Side):
         client = self._client
         return [client.for_endpoint(each).url for each in dict.fromkeys([*client.endpoints, client.endpoint])]
 
+    @property
+    def has_temporary_auth(self) -> bool:
+        """Whether '--fence auth' has enabled authentication, which ends when this side becomes the primary."""
+        return "password" in (self._active.state_file.get("fence") or {})
+
     def voters(self) -> list[Voter]:
         return find_voters(self._client)
 
@@ -177,6 +193,7 @@ class EtcdSide(RemoteSide):
     ) -> None:
         super().__init__(clients.name, active, options, options.fence)
         self._clients = clients
+        self.checks_hold = not clients.prefix
         self._leases = leases
         self._safe_until: dict[int, float] = {}
         self._examined = 0  # The revision after which a put is a leak.
@@ -189,6 +206,12 @@ class EtcdSide(RemoteSide):
 
     def shortest_renewed_ttl(self) -> int:
         return self._clients.shortest_renewed_ttl()
+
+    def open_calls(self) -> Counter[str] | None:
+        return self._clients.open_calls()
+
+    def is_compacted(self) -> bool:
+        return is_revision_compacted(self._client, 1)
 
     def claim(self) -> None:
         lock = self._active.migration_lock

@@ -26,7 +26,7 @@ STEPS = (
     "ask every known member of the source, and check that the source is down or has lost its quorum",
     "stop replicating from the source",
     "complete the migration; no rollback is possible afterward",
-    "make this member the primary: start accepting writes, and restart every lease with its full TTL",
+    "make the mirror the primary: start accepting writes, and restart every lease with its full TTL",
 )
 OLD_CLUSTER = (
     "abandoned and not fenced: nothing blocks writes to the old cluster. Do not start the old members again, because "
@@ -111,7 +111,7 @@ def loss_report(
     warnings.append("Changes to users, roles and leases from the last seconds before the failure may also be missing")
     if state_file.get("suspended"):
         warnings.append(
-            "The mirror could not read the source's current users and roles. The new member will grant the older "
+            "The mirror could not read the source's current users and roles. The mirror will grant the older "
             "permissions, and may have authentication disabled. Check its users before clients can reach it"
         )
     if not state_file.get("membership", {}).get("members") and not state_file.get("is_kine"):

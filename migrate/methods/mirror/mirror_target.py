@@ -21,7 +21,6 @@ from ...switch.lost_source import source_condition
 from ...switch.options import CutoverOptions, Direction
 from ...switch.preconditions import (
     Inspection,
-    Names,
     Precondition,
     Readings,
     conditions_as_json,
@@ -43,7 +42,7 @@ class MirrorTarget:
     source cluster. Both attributes are None until the new member serves clients.
     """
 
-    names = Names("the mirror", "this member")
+    name = "the mirror"
 
     def __init__(
         self,
@@ -125,7 +124,7 @@ class MirrorTarget:
         replication = self.replication
         assert replication is not None  # Otherwise, a precondition would have failed.
         if self._state_file.state is State.REVERSING:
-            old_cluster = RemoteSide("the old cluster", self._fence, options, "none")
+            old_cluster = RemoteSide("the source", self._fence, options, "none")
             return MemberSide(replication, self._client_urls, options), old_cluster, FromMember(replication, options)
         stream, lag = ToMember(replication), replication.replicator.lag
         member = MemberSide(replication, self._client_urls, options, stream.remaining_ttls)
@@ -200,7 +199,7 @@ def _check_tokens(replication: Replication) -> list[str]:
     with suppress(*UNKNOWN):
         if member.auth().enabled and member.status().raftIndex > old.status.raftIndex:
             return [
-                "Clients that have logged in with a password can hang on the old cluster, because etcd does not "
-                "respond to the new member's auth tokens. Restart those clients, unless one side uses JWT tokens"
+                "Clients that have logged in with a password can hang on the source, because etcd does not "
+                "respond to the mirror's auth tokens. Restart those clients, unless one side uses JWT tokens"
             ]
     return []

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from collections import Counter
 from collections.abc import Callable, Sequence
 from typing import Any
 
@@ -38,8 +39,8 @@ OUTDATED = (
 def describe_different_hashes(revision: int) -> str:
     # The message suggests etcdctl, because ``pyetcd migrate verify`` is not available after the cutover.
     return (
-        f"the old cluster and the new member have different hashes at revision {revision}, so their data may differ. "
-        "Keep the old cluster, and do not complete the migration yet. To find the differences, compare the output of "
+        f"the source and the mirror have different hashes at revision {revision}, so their data may differ. "
+        "Keep the source, and do not complete the migration yet. To find the differences, compare the output of "
         f"'etcdctl get \"\" --prefix --rev {revision}' for both clusters"
     )
 
@@ -47,7 +48,7 @@ def describe_different_hashes(revision: int) -> str:
 class MemberSide(Side):
     """The local member. ``remaining_ttls`` returns the TTLs with which its leases continue when it opens."""
 
-    name = "the new member"
+    name = "the mirror"
 
     def __init__(
         self,
@@ -59,6 +60,7 @@ class MemberSide(Side):
         self._urls, self._options = urls, options
         self._replication, self._member = replication, replication.member
         self._remaining_ttls = remaining_ttls
+        self.checks_hold = not replication.forwards  # A forwarding mirror keeps serving its clients.
 
     @property
     def urls(self) -> Sequence[str]:
@@ -73,8 +75,15 @@ class MemberSide(Side):
     def shortest_renewed_ttl(self) -> int:
         return min(self._member.leases().values(), default=0)
 
+    def open_calls(self) -> Counter[str] | None:
+        counters = local_counters(self._member.count_calls())
+        return counters.started - counters.handled
+
+    def is_compacted(self) -> bool:
+        return self._member.compact_revision > 1
+
     def wait_until_clients_left(self, pause: Pause) -> list[str]:
-        if not self._options.proxy or self._replication.forwards:  # A forwarding mirror keeps serving its clients.
+        if not (self._options.proxy and self.checks_hold):
             return []
         return HoldCheck(self.name, self._options, lambda: {"": local_counters(self._member.count_calls())}).run(pause)
 

@@ -37,7 +37,7 @@ def cutover_steps(fence: str, *, is_kine: bool) -> list[str]:
         "undo these steps automatically if the write pause exceeds --max-pause",
         "complete the migration; a move from kine has no rollback"
         if is_kine
-        else "replicate the target's writes to the old cluster until you run 'rollback' or 'stop --complete'",
+        else "replicate the target's writes to the source until you run 'rollback' or 'stop --complete'",
     ]
 
 
@@ -56,10 +56,6 @@ class MovePlan(Plan):
     @property
     def steps(self) -> list[str]:
         return cutover_steps(self.fence, is_kine=self.is_kine) if self.fence else []
-
-    @property
-    def advice(self) -> tuple[str, ...]:
-        return ()
 
 
 def move_context(

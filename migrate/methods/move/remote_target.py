@@ -18,7 +18,7 @@ from ...state.operation_mutex import SHUTDOWN_TIMEOUT_SECONDS
 from ...state.states import State
 from ...switch.health import is_unavailable
 from ...switch.options import CutoverOptions, Direction
-from ...switch.preconditions import REQUIRED_STATES, Inspection, Names, Readings, blocking_stalls
+from ...switch.preconditions import REQUIRED_STATES, Inspection, Readings, blocking_stalls
 from ...switch.remaining_clients import RemainingClients
 from ...switch.sides import EtcdSide, KineSide, RemoteSide, Side
 from ...switch.streams import Stream
@@ -36,7 +36,7 @@ def describe_auth_differences(differences: list[str]) -> str:
 class RemoteTarget:
     """Implements ``Target`` for a move."""
 
-    names = Names("the target", "the target")
+    name = "the target"
 
     def __init__(self, link: Link, verification: TargetVerification, security: SecurityComparison) -> None:
         self._link = link
@@ -105,7 +105,7 @@ class RemoteTarget:
                     f"{text}. Make the same changes in the other cluster, or pass --accept-auth-differences"
                 )
         if switch == "rollback" and auth["users"]:
-            warnings.append("Passwords that have changed since the cutover are unchanged in the old cluster")
+            warnings.append("Passwords that have changed since the cutover are unchanged in the source")
         return Inspection(blockers, [capitalize_first(text) for text in warnings])
 
     def switch_parts(self, options: CutoverOptions) -> tuple[Side, Side, Stream]:

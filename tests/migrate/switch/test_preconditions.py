@@ -14,7 +14,6 @@ from pyetcd.migrate.state.states import State
 from pyetcd.migrate.switch.health import find_problems
 from pyetcd.migrate.switch.options import CutoverOptions
 from pyetcd.migrate.switch.preconditions import (
-    Names,
     Precondition,
     Readings,
     all_blockers_transient,
@@ -72,7 +71,7 @@ def test_nospace_alarm_blocks_cutover_and_rollback(source: Server, mirror: Mirro
     assert "the source is full" in refused("cutover", mirror)
     alarm(source, DEACTIVATE)
     alarm(mirror, ACTIVATE)
-    assert "this member is full" in refused("cutover", mirror)
+    assert "the mirror is full" in refused("cutover", mirror)
     alarm(mirror, DEACTIVATE)
     run_subcommand("cutover", mirror.data_dir, "--fence=command", "--fence-command=true", "--unfence-command=true")
 
@@ -82,7 +81,7 @@ def test_nospace_alarm_blocks_cutover_and_rollback(source: Server, mirror: Mirro
     alarm(source, ACTIVATE)
     assert until(lambda: "database space exceeded" in str(mirror.status().get("stands_still")))
     before = writer.refused
-    assert "the old cluster is full" in (said := refused("rollback", mirror)) and "undone" not in said
+    assert "the source is full" in (said := refused("rollback", mirror)) and "undone" not in said
     assert writer.refused == before
     acknowledged = writer.acknowledged
     assert until(lambda: writer.acknowledged > acknowledged)
@@ -158,5 +157,6 @@ def test_cutover_treats_a_conflict_over_the_migration_lock_as_temporary() -> Non
         lock_conflict="another migration holds the lock",
         errors=SimpleNamespace(stalls=list),
     )
-    names = Names("the mirror", "this member")
-    assert all_blockers_transient(switch_conditions("cutover", State.FOLLOWING, names, readings, CutoverOptions()))
+    assert all_blockers_transient(
+        switch_conditions("cutover", State.FOLLOWING, "the mirror", readings, CutoverOptions())
+    )

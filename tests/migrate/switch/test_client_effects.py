@@ -1,0 +1,51 @@
+"""The dry run warns about what clients will notice, and not about the ordinary situations that look similar."""
+
+from collections import Counter
+from types import SimpleNamespace
+
+import pytest
+from pyetcd.migrate.switch.client_effects import describe_ended_calls, describe_silent_members, describe_undo_causes
+from pyetcd.migrate.switch.options import CutoverOptions
+from pyetcd.migrate.switch.voters import Voter
+
+
+def assert_one_warning(warnings, expected):
+    assert [expected in each for each in warnings] == [True] * bool(expected)
+
+
+@pytest.mark.parametrize(
+    ("is_compacted", "calls", "expected"),
+    [
+        (False, Counter(Watch=2), ""),
+        (False, None, ""),
+        (True, Counter(LeaseKeepAlive=1), ""),
+        (True, Counter(Watch=2), "2 open watch streams"),
+        (True, None, "may have watches"),
+        (False, Counter(Lock=1, Campaign=1), "ends 2 waiting calls"),
+    ],
+)
+def test_only_calls_that_can_end_cause_a_warning(is_compacted, calls, expected):
+    side = SimpleNamespace(name="the source", is_compacted=lambda: is_compacted)
+    assert_one_warning(describe_ended_calls(side, calls), expected)
+
+
+@pytest.mark.parametrize(
+    ("calls", "proxied", "expected"),
+    [
+        (Counter(Watch=2, LeaseKeepAlive=1, Put=4), 3, ""),
+        (Counter(Watch=1), 2, ""),
+        (Counter(HealthWatch=1), 0, ""),
+        (Counter(Put=1), None, ""),
+        (Counter(Watch=2, HealthWatch=1), 2, "1 open stream outside the proxy"),
+        (Counter(Watch=1), None, "stop any running backup"),
+        (Counter(Snapshot=1), 0, "sending 1 snapshot"),
+    ],
+)
+def test_only_downloads_and_streams_outside_the_proxy_predict_an_undo(calls, proxied, expected):
+    assert_one_warning(describe_undo_causes("the source", calls, proxied, CutoverOptions()), expected)
+
+
+@pytest.mark.parametrize(("responds", "expected"), [(True, ""), (False, "do not respond: http://b:2379.")])
+def test_only_a_silent_member_is_named(responds, expected):
+    voters = [Voter("a", "http://a:2379"), Voter("b", "http://b:2379", responds), Voter("c", "", False)]
+    assert_one_warning(describe_silent_members(SimpleNamespace(name="the target", voters=lambda: voters)), expected)
