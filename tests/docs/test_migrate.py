@@ -134,6 +134,9 @@ def move_steps(start: str, restore: str, *rest: str) -> str:
 def test_move_guide_ends_on_a_newer_etcd_with_the_same_revisions_and_no_pyetcd_process(tmp_path: Path) -> None:
     require_haproxy()
     proxy, *steps = blocks("guides/migration/move.md", "sh", "Move in lockstep")
+    (unit,) = blocks("guides/migration/move.md", "ini", "Run the move as a service")
+    service = unit.replace("\\\n", "").partition("/opt/pyetcd/bin/")[2].splitlines()[0]
+    assert sorted([*service.split(), "&"]) == sorted(steps[0].splitlines()[-1].split())
     script = f"{WITH_PROXY}{proxy}etcdctl --endpoints=127.0.0.1:12379 put a 1\n{move_steps(*steps)}"
     script += "wait $move\netcdctl --endpoints=127.0.0.1:12379 get '' --prefix -w json\n"
     with EtcdProcess([str(require_tool("etcd-3.5"))], tmp_path / "old") as old:

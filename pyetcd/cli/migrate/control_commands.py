@@ -8,6 +8,7 @@ import os
 import shlex
 import sys
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -141,6 +142,8 @@ def _status(args: argparse.Namespace, data_dir: Path) -> int:
 def _check_proxies(data_dir: Path) -> str:
     if not (before := StateFile(data_dir)).get("routing"):
         return ""
+    with suppress(MigrateError):  # The process is not running, or has an earlier version.
+        return str(send_command(data_dir, "check-proxies", timeout=60)["problem"])
     from pyetcd.migrate.switch.routing import proxy_problem
 
     problem, after = proxy_problem(before), StateFile(data_dir)
@@ -189,13 +192,13 @@ def _cutover(args: argparse.Namespace, data_dir: Path) -> int:
     if args.dry_run or args.check:
         return _print_dry_run(args, result)
     advice = (
-        f"If there is a problem, return to the old cluster: {command_for('rollback', data_dir)}\n"
+        f"If there is a problem, return to the source: {command_for('rollback', data_dir)}\n"
         f"Otherwise, complete the migration: {command_for('stop --complete', data_dir)}"
     )
     can_roll_back = recorded_status(data_dir)["state"] == "reversing"
     has_differences = result.get("hash_after", {}).get("equal") is False
     advice = reports.paragraphs(reports.format_warnings(result), advice * (can_roll_back and not has_differences))
-    primary = "The target" if target else "The new member"
+    primary = "The target" if target else "The mirror"
     headline = f"The cutover has finished. {primary} is the primary.{_client_advice(data_dir, target)}"
     _print_result(args, result, headline, advice)
     return 0
@@ -227,7 +230,7 @@ def _forced_cutover(args: argparse.Namespace, data_dir: Path) -> int:
 
     dry_run = args.dry_run or args.check
     options = _if_set(args, "assume_source_lost", "bump_revision")
-    advice = "The new member accepts writes. Point your clients at the new member."
+    advice = "The mirror accepts writes. Point your clients at the mirror."
     if target := _remote_target(data_dir):
         advice = f"The target is the primary. Restart your clients with its URLs: {target}"
     try:
@@ -245,7 +248,7 @@ def _forced_cutover(args: argparse.Namespace, data_dir: Path) -> int:
         result = promote(data_dir, announce, dry_run=dry_run, **options)
         if not target:
             advice = (
-                "Next, start the new member with the following command, plus your usual server flags: pyetcd "
+                "Next, start the mirror with the following command, plus your usual server flags: pyetcd "
                 f"--data-dir {shlex.quote(str(data_dir))}"
             )
     else:
@@ -277,7 +280,7 @@ def _rollback(args: argparse.Namespace, data_dir: Path) -> int:
     if args.dry_run or args.check:
         return _print_dry_run(args, result)
     urls = _remote_target(data_dir) and ",".join(StateFile(data_dir).get("source"))
-    headline = f"The rollback has finished. The old cluster is the primary again.{_client_advice(data_dir, urls)}"
+    headline = f"The rollback has finished. The source is the primary again.{_client_advice(data_dir, urls)}"
     _print_result(args, result, headline, reports.format_warnings(result))
     return 0
 

@@ -19,13 +19,14 @@ def export(args: argparse.Namespace) -> int:
 
     import grpc
 
+    from pyetcd.cli.migrate.closed_terminal import redirect_after_hangup
     from pyetcd.cli.migrate.config import lock_data_dir
     from pyetcd.migrate.errors import MigrateError
     from pyetcd.migrate.methods.export import Export
     from pyetcd.migrate.preflight.client_changes import check_export
     from pyetcd.migrate.preflight.facts import UNKNOWN, ClusterFacts
     from pyetcd.migrate.runner.control_socket import ControlSocket
-    from pyetcd.migrate.state.state_file import StateFile
+    from pyetcd.migrate.state.state_file import STATE_DIR, StateFile
     from pyetcd.operations.logs.logger import Logger
     from pyetcd.remote_cluster.client import ClusterClient
     from pyetcd.remote_cluster.endpoint_selection import connect
@@ -54,6 +55,7 @@ def export(args: argparse.Namespace) -> int:
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, lambda *_: running.stop())
     control = ControlSocket(data_dir, {"status": running.status}, running.errors)
+    redirect_after_hangup(data_dir / STATE_DIR)
     try:
         running.run()
     finally:

@@ -142,14 +142,20 @@ def primary_side(data_dir: Path) -> StateFile:
 
 
 @contextmanager
-def takeover_lock(data_dir: Path) -> Iterator[None]:
-    """Let ``recover_after_exit`` and a restarted migration take turns, so that the restart finds the directory free."""
+def takeover_lock(data_dir: Path, *, waits: bool = True) -> Iterator[bool]:
+    """Let ``release_clients`` and a restarted migration take turns, so that the restart finds the directory free.
+
+    Yield False if ``waits`` is false and another process has its turn.
+    """
     with ExitStack() as stack:
-        with suppress(OSError):  # A new migration has no state yet. The data directory's own lock ensures safety.
+        has_turn = True
+        try:
             descriptor = os.open(data_dir / STATE_DIR, os.O_RDONLY)
             stack.callback(os.close, descriptor)
-            fcntl.flock(descriptor, fcntl.LOCK_EX)
-        yield
+            fcntl.flock(descriptor, fcntl.LOCK_EX | (0 if waits else fcntl.LOCK_NB))
+        except OSError as error:  # A new migration has no state yet. The data directory's own lock ensures safety.
+            has_turn = not isinstance(error, BlockingIOError)
+        yield has_turn
 
 
 def recover_after_exit(data_dir: Path) -> None:
@@ -157,14 +163,21 @@ def recover_after_exit(data_dir: Path) -> None:
     if StateFile(data_dir).get("pending_route"):
         poll(lambda: not _is_running(data_dir), EXIT_SECONDS, PAUSE_SECONDS)
         with takeover_lock(data_dir):
-            remove_leftover_fence(data_dir)
+            release_clients(data_dir)
 
 
 def remove_leftover_fence(data_dir: Path) -> None:
+    """Run ``release_clients``, unless another command or a restart is already doing so."""
+    with takeover_lock(data_dir, waits=False) as has_turn:
+        if has_turn:
+            release_clients(data_dir)
+
+
+def release_clients(data_dir: Path) -> None:
     """Open the primary and route the clients to it, if an interrupted cutover or rollback has not done so.
 
     The function reports the result on standard error. If the migration process is running, the function does nothing,
-    because that process unblocks the writes itself.
+    because that process unblocks the writes itself. The caller must hold ``takeover_lock``.
     """
     try:
         if not (leftover_fence_message(primary_side(data_dir)) or StateFile(data_dir).get("pending_route")):

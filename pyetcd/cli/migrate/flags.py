@@ -97,8 +97,8 @@ def _add_start(group: CommandParser) -> None:
 
         With --to, the command replicates to that cluster instead of a mirror, and takes no server flags.
 
-        The command runs until you stop it. With --once, the command exits after the copy. To resume a stopped
-        migration, run the same command again.
+        The command runs until you stop it, even if its terminal closes. With --once, the command exits after the
+        copy. To resume a stopped migration, run the same command again.
 
         The command also accepts server flags (see 'pyetcd --help'). If you specify no listen URLs and etcd's default
         ports are in use, the mirror listens on free ports of localhost.

@@ -13,9 +13,17 @@ from contextlib import ExitStack
 from pathlib import Path
 from threading import Thread
 
+from pyetcd.cli.migrate.closed_terminal import LOG_FILE, redirect_after_hangup
 from pyetcd.cli.migrate.config import lock_data_dir
-from pyetcd.cli.migrate.find_migration import command_for, primary_side, remove_leftover_fence, takeover_lock
-from pyetcd.cli.migrate.terminal_output import LOG_FILE, RESUME, LogFile, indented, print_paragraphs
+from pyetcd.cli.migrate.find_migration import (
+    command_for,
+    primary_side,
+    release_clients,
+    remove_leftover_fence,
+    takeover_lock,
+)
+from pyetcd.cli.migrate.next_command import start_command
+from pyetcd.cli.migrate.terminal_output import RESUME, LogFile, indented, print_paragraphs
 from pyetcd.migrate.errors import MigrateError
 from pyetcd.migrate.fencing.unblock_source_after_crash import leftover_fence_message
 from pyetcd.migrate.methods.move.move import Move
@@ -44,11 +52,10 @@ def plan_or_start(args: argparse.Namespace, server_flags: Sequence[str]) -> int:
         return _plan(args, options)
     with takeover_lock(options.data_dir):
         if StateFile(options.data_dir).get("pending_route"):  # Held clients must not wait for the other cluster.
-            remove_leftover_fence(options.data_dir)
+            release_clients(options.data_dir)
         lock_data_dir(str(options.data_dir), MOVE_KINDS)  # The directory stays locked until the process exits.
     sys.setswitchinterval(0.0005)  # The thread that reads ahead needs the interpreter several times for each page.
     status = MoveCommand(options, as_json=args.json).run()
-    sys.stdout.flush()
     exit_process(status)  # Requests to a cluster that is down must not delay the exit.
 
 
@@ -93,7 +100,7 @@ def _plan(args: argparse.Namespace, options: MoveOptions) -> int:
         problem = str(error)
     plan = make_move_plan(options, args.fence, problem)
     fields = {**plan.as_dict(), "data_dir": str(options.data_dir), "serves": options.client_urls}
-    print(json.dumps(fields, indent=1) if args.json else plan.text())
+    print(json.dumps(fields, indent=1) if args.json else plan.text(start_command(args.words)))
     return 0 if plan.possible else FAILED
 
 
@@ -110,10 +117,9 @@ class MoveCommand:
 
     def run(self) -> int:
         move, status = self._move, 0
-        for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-            if number != signal.SIGHUP or signal.getsignal(number) is not signal.SIG_IGN:  # nohup ignores SIGHUP.
-                # The interrupted code may hold the lock of the event, so another thread sets the event.
-                signal.signal(number, lambda *_: Thread(target=move.stopping.set).start())
+        for number in (signal.SIGINT, signal.SIGTERM):
+            # The interrupted code may hold the lock of the event, so another thread sets the event.
+            signal.signal(number, lambda *_: Thread(target=move.stopping.set).start())
         with ExitStack() as closing:
             try:
                 self._open_controls(closing)
@@ -143,7 +149,9 @@ class MoveCommand:
         handlers: dict[str, CommandHandler] = {"status": lambda _: build_status(move), "stop": move.stop}
         if not self._options.once:
             handlers |= {"verify": move.verify, "cutover": move.cutover, "rollback": move.rollback}
+            handlers["check-proxies"] = move.coordinator.router.check_proxies
         closing.callback(ControlSocket(self._options.data_dir, handlers, move.errors).close)
+        redirect_after_hangup(state_file.state_dir)
         if self._options.ui:
             from pyetcd.migrate.ui.server import WebServer
             from pyetcd.migrate.ui.view_model import build_page_model

@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING, Any
 from pyetcd.cli.hide_secrets_from_ps import reexecute
 from pyetcd.cli.migrate import terminal_output
 from pyetcd.cli.migrate.choose_ports_and_data_dir import MemberSettings, choose_settings, reserve_ports
+from pyetcd.cli.migrate.closed_terminal import LOG_FILE, redirect_after_hangup
 from pyetcd.cli.migrate.config import config_file, listen_urls, lock_data_dir, member_config, tls_flags, without_ports
 from pyetcd.cli.migrate.find_migration import takeover_lock
 from pyetcd.cli.migrate.run_new_member import FinalTask, serve_mirror
@@ -210,16 +211,18 @@ class StartCommand:
         if is_changed or (self._log_file is not None and not self._state_file.path.exists()):
             self._state_file.save(**values)
         if self._log_file is not None:
-            self._log_file.open(self._state_file.state_dir / terminal_output.LOG_FILE)
+            self._log_file.open(self._state_file.state_dir / LOG_FILE)
 
     def _open_controls(self, closing: ExitStack) -> None:
         migration = self._migration
         handlers: dict[str, CommandHandler] = {"status": lambda _: build_status(migration), "stop": migration.stop}
         if not self._options.once:
             handlers |= {"verify": migration.verify, "cutover": migration.cutover, "rollback": migration.rollback}
+            handlers["check-proxies"] = migration.coordinator.router.check_proxies
         control = ControlSocket(self._options.data_dir, handlers, migration.errors)
         closing.callback(control.close)
         migration.abort_copy = partial(terminate_after_close, control.close)
+        redirect_after_hangup(self._state_file.state_dir)
         if self._options.ui:
             from pyetcd.migrate.ui.server import WebServer
             from pyetcd.migrate.ui.view_model import build_page_model
@@ -240,7 +243,7 @@ class StartCommand:
                 rows.append(
                     (
                         "Log",
-                        "" if self._log_file is None else str(self._state_file.state_dir / terminal_output.LOG_FILE),
+                        "" if self._log_file is None else str(self._state_file.state_dir / LOG_FILE),
                     )
                 )
             action = "Resuming the migration from" if self._state_file.get("cluster") else "Copying"

@@ -12,6 +12,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
+from pyetcd.cli.migrate.closed_terminal import STDERR, open_log
 from pyetcd.cli.migrate.find_migration import PROXY_HINT, command_for
 from pyetcd.command_line.redact_args import without_secrets
 from pyetcd.command_line.terminal import can_redraw
@@ -19,7 +20,6 @@ from pyetcd.migrate.state.states import State
 from pyetcd.migrate.ui.reports import format_summary, paragraphs, table
 
 INTERRUPTED = 130  # The status that a shell reports after Ctrl-C.
-LOG_FILE = "log.jsonl"
 LOG_FLAGS = frozenset(("log-outputs", "log-level", "log-format", "logger", "enable-log-rotation"))
 """The server flags that make the command write the normal server log instead of human-readable output."""
 RESUME = "The migration has stopped. To resume it, run the same command again."
@@ -63,7 +63,7 @@ class LogFile:
 
         The file stays open until the process exits. Raises OSError if the file cannot be opened or written.
         """
-        self._descriptor = os.open(path, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o600)
+        self._descriptor = open_log(path)
         os.write(self._descriptor, self._buffered)
 
     def write(self, data: bytes) -> None:
@@ -73,7 +73,7 @@ class LogFile:
         with suppress(OSError):
             os.write(self._descriptor, data)
         with suppress(OSError, ValueError):
-            if sentence := as_sentence(json.loads(data)):
+            if (sentence := as_sentence(json.loads(data))) and not os.path.sameopenfile(STDERR, self._descriptor):
                 print(sentence, file=sys.stderr, flush=True)
 
 
@@ -118,10 +118,8 @@ def exit_on_interrupt(message: str) -> Iterator[None]:
 def describe_mirror(summary: dict[str, Any], state: State, data_dir: Path, client_urls: str, *, forwards: bool) -> str:
     """Return the text to print once the member serves clients: a summary and the commands to run next."""
     if state is State.REVERSING:
-        headline = (
-            f"This member accepts reads and writes at {client_urls}, and replicates the writes to the old cluster."
-        )
-        steps = [("stop --complete", "Complete the migration."), ("rollback", "Or return to the old cluster.")]
+        headline = f"The mirror accepts reads and writes at {client_urls}, and replicates the writes to the source."
+        steps = [("stop --complete", "Complete the migration."), ("rollback", "Or return to the source.")]
     else:
         writes = "forwards writes to the source" if forwards else "rejects writes until the cutover"
         headline = f"The mirror follows the source. It serves reads at {client_urls}, and it {writes}."

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import random
+import shlex
 import socket
 import subprocess
 from collections.abc import Callable, Iterator
@@ -14,6 +15,7 @@ from typing import Any
 import pytest
 from pyetcd.migrate.preflight.machine_checks import check_free_space, check_ports
 
+from pyetcd.cli.migrate.next_command import start_command
 from pyetcd.launch.program import NotReady
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.client import ALARM
@@ -184,3 +186,11 @@ def test_plan_reports_a_blocker_if_a_port_is_in_use_or_is_specified_twice() -> N
 def test_plan_reports_a_blocker_if_a_parent_of_the_data_directory_is_a_regular_file(tmp_path: Path) -> None:
     (tmp_path / "file").touch()
     assert [check_free_space(tmp_path / each / "new", 1).level for each in ("file", "missing")] == ["blocker", "ok"]
+
+
+@pytest.mark.parametrize("fence", [["--fence", "none"], ["--fence=none"], []])
+def test_next_command_has_the_options_of_the_plan_without_the_fence_and_the_password(fence: list[str]) -> None:
+    command = start_command(["plan", "--from=a:2379", *fence, "--seed", "my seed.db", "--user=root:secret"])
+    words = [each for each in shlex.split(command) if each.strip()]
+    assert words[:-1] == ["pyetcd", "migrate", "start", "--from=a:2379", "--seed", "my seed.db"]
+    assert "secret" not in command

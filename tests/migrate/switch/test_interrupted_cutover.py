@@ -97,7 +97,7 @@ def status(data_dir: Path) -> dict[str, Any]:
     return run_subcommand("status", data_dir)
 
 
-@pytest.mark.parametrize("how", ["SIGTERM", "SIGINT", "SIGHUP", "stop"])
+@pytest.mark.parametrize("how", ["SIGTERM", "SIGINT", "stop"])
 def test_cutover_in_progress_is_undone_if_the_migration_process_stops_gracefully(
     mirror: Mirror, gate: Gate, beside: ThreadPoolExecutor, how: str
 ) -> None:

@@ -5,11 +5,14 @@ from concurrent.futures import ThreadPoolExecutor, wait
 from threading import Event
 from unittest.mock import Mock
 
+import pytest
+
 from pyetcd.cli.migrate import find_migration
 from pyetcd.storage.data_directory import lock_directory
 
 
-def test_restart_during_the_recovery_gets_the_directory_afterward(tmp_path, monkeypatch):
+@pytest.mark.parametrize("command", [find_migration.recover_after_exit, find_migration.remove_leftover_fence])
+def test_restart_during_the_recovery_gets_the_directory_afterward(tmp_path, monkeypatch, command):
     (tmp_path / "migrate").mkdir()
     began, restarts = Event(), []
 
@@ -26,7 +29,7 @@ def test_restart_during_the_recovery_gets_the_directory_afterward(tmp_path, monk
         os.close(descriptor)
 
     monkeypatch.setattr(find_migration, "StateFile", Mock())
-    monkeypatch.setattr(find_migration, "remove_leftover_fence", recover)
+    monkeypatch.setattr(find_migration, "release_clients", recover)
     with ThreadPoolExecutor(1) as pool:
-        find_migration.recover_after_exit(tmp_path)
+        command(tmp_path)
         assert restarts[0].exception() is None
