@@ -155,7 +155,8 @@ class CutoverCoordinator:
         return [WILL_VERIFY if options.proxy and each.needs_verification else each for each in found]
 
     def _has_failed_route(self, switch: Direction) -> bool:
-        return self.router.is_pending and self._state_file.get(switch) is not None
+        saved = self._state_file.get
+        return self.router.is_pending and saved("pending_route") == saved("routing") and saved(switch) is not None
 
     def _dry_run(self, switch: Direction, options: CutoverOptions, conditions: list[Precondition]) -> dict[str, Any]:
         if self._state_file.state is not REQUIRED_STATES[switch] or not self._are_both_available():

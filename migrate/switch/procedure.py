@@ -150,7 +150,7 @@ class Switch:
         # From now on, the recovery after a crash must open the new primary instead of the old one.
         record |= dict.fromkeys(self.old.recovery_record()) | self.new.recovery_record()
         self.pause.check()
-        self._state_file.commit_state(state, **record, **self._saved_report())
+        self._state_file.commit_state(state, **record, **self._router.commit_record(), **self._saved_report())
 
     def undo(self) -> None:
         self.pause.restore_timeouts()

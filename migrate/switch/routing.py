@@ -2,7 +2,7 @@
 
 The state file has the entry "pending_route" from before the hold until a route has succeeded. Whoever finds that entry
 routes the clients to the primary that the same file names, so an undo and a crash need no logic of their own. The
-entry "routing" keeps the same route for later switches.
+entry "routing" keeps the route for later switches.
 """
 
 from __future__ import annotations
@@ -77,7 +77,7 @@ class Router:
         return self.state_file.get("pending_route") is not None
 
     def with_saved_commands(self, options: CutoverOptions) -> CutoverOptions:
-        """Return the options with the commands of the last hold, unless the options have a route of their own."""
+        """Return the options with the commands of the last switch, unless the options have a route of their own."""
         saved: Routing | None = self.state_file.get("pending_route") or self.state_file.get("routing")
         if options.proxy and (options.hold_command or options.route_command):
             raise MigrateError("--proxy replaces --hold-command and --route-command; pass either the proxy or commands")
@@ -110,7 +110,10 @@ class Router:
         if not options.routes_clients:
             return
         routing = _routing(options, plan.source, plan.target)
-        self.state_file.save(routing=routing, pending_route=routing)
+        # A proxy has passed its check, and still has the clients after an undo. Commands may be the cause of the undo.
+        self.state_file.save(
+            routing=routing if options.proxy else self.state_file.get("routing"), pending_route=routing
+        )
         try:
             if options.proxy:
                 self._proxies(routing).hold(plan.tickets, pause.remaining, pause.is_canceled)
@@ -121,22 +124,26 @@ class Router:
             name, advice = ("the hold", LONG_CALLS * bool(limit)) if options.proxy else ("--hold-command", "")
             raise MigrateError(f"{name} failed{limit}: {error}{advice}") from None
 
+    def commit_record(self) -> dict[str, Any]:
+        return {"routing": self.state_file.get("pending_route")}
+
     def check_proxies(self, _request: dict[str, Any]) -> dict[str, Any]:
         """Answer for ``status``. A switch needs the SSH keys and the permissions of this process, not the caller's."""
         before, problem = self.state_file.get("routing"), proxy_problem(self.state_file)
-        has_switched = self.state_file.get("routing") is not before
+        has_switched = self.is_pending or self.state_file.get("routing") is not before
         return {"problem": "" if has_switched else problem}
 
     def correct_route(self, options: CutoverOptions) -> None:
         """Replace a route command that keeps failing, and run the new one. Raises MigrateError."""
         with self.mutex:
-            failed = self.state_file.get("pending_route") or self.state_file.get("routing")
+            saved = self.state_file.get("routing")
+            failed = self.state_file.get("pending_route") or saved
             if problem := self._review_correction(options, failed):
                 raise MigrateError(problem)
             hold_command = "" if options.proxy else options.hold_command or failed["hold_command"]
             options = replace(options, hold_command=hold_command, directory=options.directory or failed["directory"])
             routing = _routing(options, failed["source"], failed["target"])
-            self.state_file.save(routing=routing, pending_route=routing)
+            self.state_file.save(routing=routing if failed == saved else saved, pending_route=routing)
             if problem := self.try_route():
                 raise MigrateError(problem)
 

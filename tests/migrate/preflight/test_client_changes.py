@@ -109,7 +109,7 @@ def test_change_that_pyetcd_does_not_emulate_is_named_when_pyetcd_takes_over():
 
 
 def test_export_to_a_target_without_authentication_reports_no_permission_changes():
-    assert list(check_export(cluster("3.5.16", auth=True), cluster("3.5.33"))) == []
+    assert list(check_export(cluster("3.5.24", auth=True), cluster("3.5.33"))) == []
 
 
 @pytest.mark.parametrize(
