@@ -339,10 +339,8 @@ def check_clients(context: Context) -> Iterator[Finding]:
     if context.fence:
         target = "the target" if context.method == "move" else "the mirror"
         effect = fence_effect(context.fence, bool(context.source.auth_enabled), target)
-        effect += (
-            ". 'cutover --proxy' routes the clients of etcd_proxy.py, which also count as direct here"
-            * usage.has_clients
-        )
+        if usage.has_clients:
+            effect += ". The clients of etcd_proxy.py also count as direct, but 'cutover --proxy' moves them safely"
         yield Finding("clients that stay connected to the source after the cutover", level, effect)
 
 
