@@ -207,7 +207,8 @@ class Migration:
             replication.start_reverse()
         if not self.options.once:  # the verification of a one-time copy replicates leases, users and compactions
             self._start_tasks(replication)
-        if self.options.overwrite and not self.progress.cumulative:  # A copy from this run needs no replacement.
+        # A source that was down at startup may return empty, and the mirror then has the only copy.
+        if self.options.overwrite and self.preparer.has_recognized_source:
             self._tasks.append(OverwriteCheck(replication, self.preparer))
             self._tasks[-1].start()
         self._has_begun.set()

@@ -54,6 +54,7 @@ class DataDirPreparer:
         self.progress = Progress(options.max_rate)
         self.checks = StartupChecks(self.source, options, state_file, errors.log)
         self._failed_downloads = 0
+        self.has_recognized_source = False  # Whether the source responded at startup, and passed the check.
 
     def run(self) -> None:
         """Build the data directory, or finish an interrupted build.
@@ -165,6 +166,8 @@ class DataDirPreparer:
             if not (self.options.overwrite or (first_copy and isinstance(problem, UnverifiedCluster))):
                 raise
             self.switch_source(problem)
+        else:
+            self.has_recognized_source = any(map(self.identity.is_verified, self.source.endpoints))
 
     def switch_source(self, problem: WrongCluster) -> None:
         """Switch the migration to a new source cluster.

@@ -1,5 +1,6 @@
 """A mirror that does not recognize its restored source keeps its data until a restart with ``--overwrite``."""
 
+import shutil
 from contextlib import closing, suppress
 from functools import partial
 
@@ -52,3 +53,14 @@ def test_standby_follows_each_restore_only_after_a_restart_with_overwrite(source
         revision = Client(source.endpoint).put(b"later", b"")
         assert until(partial(mirror.has, revision)) and run_subcommand("verify", mirror.data_dir)["passed"]
         assert "starts over" not in mirror.log_text(mirror.log_start)
+
+
+def test_standby_that_starts_with_overwrite_during_an_outage_keeps_its_data_if_the_source_returns_empty(source, mirror):
+    source.kill()
+    mirror.restart()
+    shutil.rmtree(source.data_dir)
+    source.start()
+    assert until(lambda: "pass --overwrite" in mirror.status().get("last_error", ""))
+    assert not run_subcommand("verify", mirror.data_dir, check=False).get("passed")
+    mirror.stop()
+    assert "starts over" not in mirror.log_text(0)
