@@ -7,6 +7,7 @@ JobManagedBy silently drops that field, so the Job is also suspended until it ha
 from __future__ import annotations
 
 from copy import deepcopy
+from datetime import UTC, datetime
 from http import HTTPStatus
 
 from ..kubernetes.protobuf_objects import Object
@@ -30,9 +31,24 @@ def is_finished_job(archived: ArchivedObject) -> bool:
     )
 
 
-def create_finished_job(api: KubernetesAPI, manifest: Object) -> Object:
-    # The TTL counts from the archived completion, so Kubernetes could delete the Job before its operator sees it.
-    spec = {name: value for name, value in manifest["spec"].items() if name not in CHANGED_FIELDS} | {"suspend": True}
+def keeps_ttl(job: ArchivedObject) -> bool:
+    """The TTL counts from the archived completion, so Kubernetes could delete a Job before its operator sees it."""
+    return not job.owners
+
+
+def is_expired_job(archived: ArchivedObject) -> bool:
+    """Return whether Kubernetes would have deleted the Job by now. Its next deployment expects a free name."""
+    if not (is_finished_job(archived) and keeps_ttl(archived)) or TTL not in archived.fields.get("spec", {}):
+        return False
+    times = filter(None, (each.get("lastTransitionTime") for each in _true_conditions(archived.fields).values()))
+    now = datetime.now(UTC)
+    age = now - max(map(datetime.fromisoformat, times), default=now)
+    return bool(age.total_seconds() >= archived.fields["spec"][TTL])
+
+
+def create_finished_job(api: KubernetesAPI, archived: ArchivedObject, manifest: Object) -> Object:
+    omitted = ("managedBy",) if keeps_ttl(archived) else ("managedBy", TTL)
+    spec = {name: value for name, value in manifest["spec"].items() if name not in omitted} | {"suspend": True}
     try:
         return api.create(manifest | {"spec": spec | {"managedBy": MANAGER}})
     except APIRequestRejected as error:
@@ -56,7 +72,10 @@ def restore_job_status(api: KubernetesAPI, archived: ArchivedObject, current: Ob
     except APIRequestRejected as error:
         if error.status not in REFUSALS:  # The built-in admin role may not write a status.
             raise
-        return f"{AS_SUSPENDED}; the API server refused to update the Job: {error}"
+        return (
+            f"{AS_SUSPENDED}; the API server refused to update the Job: {error}. To get a finished Job, delete this "
+            "Job, and recover it as a user who may patch jobs/status"
+        )
     return AS_FINISHED
 
 

@@ -10,7 +10,7 @@ from copy import deepcopy
 from typing import Any
 
 from ..kubernetes.protobuf_objects import Object
-from .finished_jobs import is_finished_job
+from .finished_jobs import is_expired_job, is_finished_job
 from .kubernetes_api import ObjectID
 from .object_selection import ArchivedObject
 
@@ -125,6 +125,8 @@ def skip_reason(archived: ArchivedObject, selected: Selected) -> str:
         return "the Pod had finished, and would run again if it were recovered"
     if is_finished_job(archived) and _has_cron_job_owner(archived) and not custom_owners(archived, selected):
         return "the Job had finished, and its CronJob does not run it again"
+    if is_expired_job(archived):
+        return "the Job had finished, and its ttlSecondsAfterFinished has passed"
     if kind == ("coordination.k8s.io", "Lease"):
         return "a Kubernetes Lease does not need recovery, because its holder re-creates the Lease automatically"
     pods = [each["name"] for each in archived.owners if each.get("controller") and each["kind"] == "Pod"]

@@ -7,7 +7,7 @@ from .finished_jobs import is_finished_job, restore_job_status
 from .kubernetes_api import FIELD_MANAGER, KubernetesAPI, retry_conflicts
 from .kubernetes_manifests import with_generation
 from .object_selection import ArchivedObject
-from .workload_state import restore_workload_status
+from .workload_state import ControllerWait, restore_workload_status
 
 
 def has_lasting_status(archived: ArchivedObject) -> bool:
@@ -15,7 +15,7 @@ def has_lasting_status(archived: ArchivedObject) -> bool:
     return bool(archived.is_custom and archived.fields.get("status")) or is_finished_job(archived)
 
 
-def restore_status(api: KubernetesAPI, archived: ArchivedObject, created: Object) -> str:
+def restore_status(api: KubernetesAPI, archived: ArchivedObject, created: Object, wait: ControllerWait) -> str:
     """Restore the status of ``created``, unless it has a newer status. Return a note for the user, or ""."""
     known = [created]  # A read before the first attempt would give a controller more time to act.
 
@@ -27,7 +27,7 @@ def restore_status(api: KubernetesAPI, archived: ArchivedObject, created: Object
             return restore_job_status(api, archived, current)
         if has_lasting_status(archived) and api.has_status_subresource(archived.id):
             return _restore_custom_status(api, archived, current)
-        return restore_workload_status(api, archived, current)
+        return restore_workload_status(api, archived, current, wait)
 
     return retry_conflicts(attempt)
 

@@ -24,7 +24,7 @@ from pyetcd.launch.polling import poll
 from ..errors import BackupError
 from ..kubernetes.protobuf_objects import Object
 from .finish_objects import find_owner, finish_object, owner_id
-from .finished_jobs import AS_FINISHED, PREVIEW, TTL, create_finished_job, is_finished_job
+from .finished_jobs import AS_FINISHED, PREVIEW, TTL, create_finished_job, is_expired_job, is_finished_job, keeps_ttl
 from .held_workloads import HeldWorkloads
 from .kubernetes_api import APIRequestRejected, KubernetesAPI, ObjectID, retry_conflicts
 from .kubernetes_manifests import (
@@ -53,7 +53,7 @@ from .results import RecoveryAction as Action
 from .results import RecoveryOutcome, Result
 from .service_addresses import release_rejected_address
 from .volume_binding import VolumeBinding, claim_of, overwrite_risk
-from .workload_state import has_running_deployment, is_past_run, needs_old_revision
+from .workload_state import ControllerWait, has_running_deployment, is_past_run, needs_old_revision
 
 OVERWRITTEN = "overwritten"
 """The value of the label UNFINISHED on an overwritten object. A created object has its archived UID instead."""
@@ -102,6 +102,7 @@ class ObjectRecovery:
         self._quota_deadline = 0.0
         self._new_kinds: set[tuple[str, str]] = set()
         self._new_namespaces: set[str] = set()
+        self._controller = ControllerWait()
         self._rejected_statuses: dict[ObjectID, Object] = {}
         self.operator_kinds: set[str] = set()
 
@@ -149,9 +150,12 @@ class ObjectRecovery:
 
     def _finish(self, archived: ArchivedObject) -> Iterator[RecoveryOutcome]:
         try:
-            if not self._dry_run:
+            if not (self._dry_run or is_expired_job(archived)):  # A TTL can end during the recovery.
                 created = self._rejected_statuses.pop(archived.id, None)
-                if created and (note := restore_status(self._api, archived, created)) not in ("", AS_FINISHED):
+                if created and (note := restore_status(self._api, archived, created, self._controller)) not in (
+                    "",
+                    AS_FINISHED,
+                ):
                     raise APIRequestRejected(HTTPStatus.CONFLICT, note)
                 if self._overwrite and archived.owners:
                     # Until the owner was reverted too, its controller could copy a change to the object again.
@@ -277,19 +281,21 @@ class ObjectRecovery:
         if not self._dry_run:
             if kind in WORKLOADS or archived.is_custom:
                 notes += self._wait_for_quotas()
-            create = partial(create_finished_job, self._api) if is_finished_job(archived) else self._api.create
+            create = (
+                partial(create_finished_job, self._api, archived) if is_finished_job(archived) else self._api.create
+            )
             created = self._write(create, _marked(manifest, archived.uid) if is_marked else manifest, notes)
             notes.append(self._restore_status(archived, created))
         elif is_finished_job(archived):
             notes.append(PREVIEW)
-        if is_finished_job(archived) and TTL in manifest["spec"]:
-            notes.append(f"the recovered Job omits {TTL}, so that an operator or a deployment tool finds it")
+        if is_finished_job(archived) and TTL in manifest["spec"] and not keeps_ttl(archived):
+            notes.append(f"the recovered Job omits {TTL}, so that its operator finds it")
         self._note_created(archived, is_marked=is_marked)
         return Action.CREATE, "; ".join(filter(None, notes))
 
     def _restore_status(self, archived: ArchivedObject, created: Object) -> str:
         try:
-            return "" if self._dry_run else restore_status(self._api, archived, created)
+            return "" if self._dry_run else restore_status(self._api, archived, created, self._controller)
         except APIRequestRejected:
             # A webhook may require the object's owner, so the second pass tries again and reports a failure.
             self._rejected_statuses[archived.id] = created

@@ -18,6 +18,13 @@ STATUS_ATTEMPTS = 5
 CONTROLLER_SECONDS = 30.0
 
 
+class ControllerWait:
+    """How long a recovery waits for the StatefulSet controller. A stopped controller costs that time only once."""
+
+    def __init__(self) -> None:
+        self.seconds = CONTROLLER_SECONDS
+
+
 def is_past_run(api: KubernetesAPI, job: ArchivedObject, selected: Selected) -> bool:
     """Return whether a missing Job belongs to a CronJob that was never deleted, and that removes its finished Jobs."""
     owner = _selected_controller(job, CRON_JOB, selected)
@@ -44,7 +51,7 @@ def needs_old_revision(api: KubernetesAPI, pod: ArchivedObject, selected: Select
     return api.get(owner.id) is None if current is None else marker_of(current) == pod.uid
 
 
-def restore_workload_status(api: KubernetesAPI, archived: ArchivedObject, current: Object) -> str:
+def restore_workload_status(api: KubernetesAPI, archived: ArchivedObject, current: Object, wait: ControllerWait) -> str:
     """Restore a new CronJob's active Jobs or a new StatefulSet's current revision. Return a note, or ""."""
     status = archived.fields.get("status") or {}
     try:
@@ -52,14 +59,16 @@ def restore_workload_status(api: KubernetesAPI, archived: ArchivedObject, curren
             jobs = (*_existing_jobs(api, status["active"]), *current.get("status", {}).get("active", ()))
             api.patch_status(current, {"active": list({each["uid"]: each for each in jobs}.values())})
         elif group_kind(archived) == STATEFUL_SET and _held_back_pods(archived):
-            return _restore_current_revision(api, archived.id, current, status["currentRevision"])
+            return _restore_current_revision(api, archived.id, current, status["currentRevision"], wait)
     except APIRequestRejected as error:
         if error.status != HTTPStatus.FORBIDDEN:  # The built-in admin role may not write a status.
             raise
     return ""
 
 
-def _restore_current_revision(api: KubernetesAPI, stateful_set: ObjectID, current: Object, revision: str) -> str:
+def _restore_current_revision(
+    api: KubernetesAPI, stateful_set: ObjectID, current: Object, revision: str, wait: ControllerWait
+) -> str:
     """Write the current revision until the controller keeps it. A pass that began earlier overwrites the status."""
 
     def observed() -> Object | None:
@@ -69,8 +78,9 @@ def _restore_current_revision(api: KubernetesAPI, stateful_set: ObjectID, curren
     for _ in range(STATUS_ATTEMPTS):
         # Without an observed generation, the controller must write the status again, which shows what it has kept.
         api.patch_status(current, {"currentRevision": revision, "observedGeneration": None})
-        found = poll(observed, CONTROLLER_SECONDS)
+        found = poll(observed, wait.seconds)
         if found is None:
+            wait.seconds = 0.0
             problem = f"the StatefulSet controller did not respond within {CONTROLLER_SECONDS:g} s"
             break
         if found["status"].get("currentRevision") == revision:

@@ -67,6 +67,7 @@ def _describe_commands(args: argparse.Namespace, *, has_keys: bool, has_objects:
     if has_objects:
         yield "To recover a Kubernetes object, add the options after 'before:' and 'object:' to this command:"
         yield f"  pyetcd backup recover {archive} --kubeconfig FILE"
+        yield "That command skips finished Pods, expired Jobs, the past runs of a CronJob and generated objects."
     if has_keys:
         which = "any other key" if has_objects else "the key"
         yield f"To write {which} back to a cluster, add the options after 'before:' to this command:"

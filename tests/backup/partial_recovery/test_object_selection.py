@@ -1,9 +1,12 @@
 """The objects that a recovery selects, their order, and the manifests that it sends."""
 
 import json
+from unittest.mock import Mock
 
 import pytest
 from pyetcd.backup.errors import BackupError
+from pyetcd.backup.partial_recovery import workload_state
+from pyetcd.backup.partial_recovery.finished_jobs import TTL, create_finished_job
 from pyetcd.backup.partial_recovery.kubernetes_manifests import (
     in_creation_order,
     skip_reason,
@@ -154,3 +157,23 @@ def test_job_of_a_cron_job_whose_result_is_decided_is_skipped_while_its_pods_ter
 def test_selected_cluster_wide_policy_is_created_before_workloads(group, kind):
     more = {f"{kind.lower()}/policy": as_json(f"{group}/v1", kind, "policy")}
     assert list(select(ObjectQuery("", f"deployments,{kind}"), more=more))[:2] == ["shop", "policy"]
+
+
+@pytest.mark.parametrize(
+    ("owners", "ttl", "is_skipped", "created_ttl"),
+    [((), 60, True, 60), ((), 2**31 - 1, False, 2**31 - 1), (("Database",), 60, False, None)],
+)
+def test_only_a_job_without_an_owner_keeps_its_ttl_and_is_skipped_after_it(owners, ttl, is_skipped, created_ttl):
+    job = select(ObjectQuery("shop"), more=finished_job("Complete", *owners))["j"]
+    job.fields["spec"] = {TTL: ttl}
+    job.fields["status"]["conditions"][0]["lastTransitionTime"] = "2020-01-01T00:00:00Z"
+    assert bool(skip_reason(job, {})) == is_skipped
+    assert create_finished_job(Mock(create=dict), job, job.fields)["spec"].get(TTL) == created_ttl
+
+
+def test_recovery_waits_only_once_for_a_stopped_stateful_set_controller(monkeypatch):
+    monkeypatch.setattr(workload_state, "poll", poll := Mock(return_value=None))
+    wait = workload_state.ControllerWait()
+    for _ in range(2):
+        assert "did not respond" in workload_state._restore_current_revision(Mock(), Mock(), {}, "old", wait)
+    assert [call.args[1] for call in poll.call_args_list] == [workload_state.CONTROLLER_SECONDS, 0]
