@@ -28,7 +28,7 @@ from .migration_lock import MigrationLock
 from .split_brain_guard import PrimaryLease
 
 UNDO = (
-    "To unblock writes, either return to the old cluster with 'pyetcd migrate rollback', or complete the migration "
+    "To unblock writes, either return to the source with 'pyetcd migrate rollback', or complete the migration "
     "with 'pyetcd migrate stop --complete --unfence'"
 )
 

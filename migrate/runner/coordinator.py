@@ -37,7 +37,7 @@ from ..switch.preconditions import (
 )
 from ..switch.procedure import Switch
 from ..switch.remaining_clients import review_completion
-from ..switch.route_checks import dry_run_warnings, plan_route
+from ..switch.route_checks import count_proxied_streams, dry_run_warnings, plan_route
 from ..switch.routing import Router
 from ..switch.sides import Side
 from ..switch.streams import Stream
@@ -50,6 +50,7 @@ SHUTDOWN_SECONDS = 14.0  # less than the shutdown timeout of the process
 SETTLE_SECONDS = 3.0  # how long to wait for transient blockers to clear
 RECOVERY_SECONDS = 15.0  # Tasks can need this long to retry after both clusters have become available again.
 POLL_SECONDS = 0.1
+STREAM_SAMPLES = 4
 WILL_VERIFY = Precondition(True, "the cutover will verify the data first, because there is no recent verification")
 
 
@@ -166,18 +167,26 @@ class CutoverCoordinator:
         blockers, warnings = self._inspect(switch, options, old, new)
         clients = old.describe_clients(new.name) if switch == "cutover" else {"warnings": []}
         calls = old.open_calls()
-        plan, route = plan_route(switch, options, old, new)
+        route = plan_route(switch, options, old, new)[1]
         if options.proxy and not route.blockers:
             conditions = [*conditions, Precondition(True, f"every proxy can use {new.name}")]
         blockers += route.blockers
         warnings += [*route.warnings, *dry_run_warnings(options, old, new)]
         warnings += [*describe_ended_calls(old, calls), *describe_silent_members(old), *describe_silent_members(new)]
         if options.proxy and old.checks_hold and calls and not route.blockers:
-            # Only a call that was open both before and after the proxies' count can be compared with that count.
-            lasting = calls & (old.open_calls() or Counter())
-            warnings += describe_undo_causes(old.name, lasting, plan.streams, options)
+            warnings += self._predict_undo(options, old)
         found = conditions_as_json([*conditions, *(Precondition(False, text) for text in blockers)])
         return {**found, **clients, "warnings": list(dict.fromkeys(warnings + clients["warnings"]))}
+
+    def _predict_undo(self, options: CutoverOptions, old: Side) -> list[str]:
+        """Members and proxies count their streams at different moments, so a difference must show in every sample."""
+        before = old.open_calls() or Counter()
+        for _ in range(STREAM_SAMPLES):
+            proxied, after = count_proxied_streams(options), old.open_calls() or Counter()
+            causes, before = list(describe_undo_causes(old.name, before & after, proxied, options)), after
+            if not causes or proxied is None:
+                break
+        return causes
 
     def _inspect(self, switch: Direction, options: CutoverOptions, old: Side, new: Side) -> Inspection:
         clients, clusters = old.review_clients(), self.target.inspect(switch, options)

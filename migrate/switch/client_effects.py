@@ -30,8 +30,8 @@ def describe_ended_calls(old: Side, calls: Counter[str] | None) -> Iterator[str]
         yield (
             f"{capitalize_first(old.name)} has been compacted, and {watches}. A watch that has received nothing since "
             "the compact revision ends with 'required revision has been compacted' when it reconnects. So does the "
-            "wait for a lock or an election in etcdctl and the Go client. After the switch, restart the clients that "
-            "do not retry after this error"
+            "wait for a lock or an election in etcdctl and the Go client. After the switch or its undo, restart the "
+            "clients that do not retry after this error"
         )
     if calls and (count := sum(calls[each] for each in WAITING_CALLS)):
         yield (

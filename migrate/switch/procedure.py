@@ -59,6 +59,7 @@ class Switch:
         self.old.require_open()
         with ExitStack() as logins:
             try:
+                self._router.remember_proxy(self.options, self._plan)
                 self._router.log_in(self.options, self.pause, logins)
                 self.claim()
                 self.prepare()

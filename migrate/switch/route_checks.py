@@ -21,6 +21,7 @@ from .voters import Voter
 
 PLAIN_WORD = re.compile(r"\s*([\w./+-]+)(?=$|[\s;&|])(?!\s*\()")  # It excludes the definition of a function.
 LIST_MEMBERS = "Restart the migration with every member in --from and --to"
+WITHOUT_PROXY = "If the clients no longer use a saved proxy, pass '--route-command true', and move them yourself"
 NOT_RUN = "The hold and route commands were not run, so this dry run does not show that they work"
 TCP_WITH_TLS = (
     "With --tcp, the proxy cannot check certificates. Make sure that the clients trust the certificates of {name} "
@@ -34,7 +35,6 @@ class RoutePlan(NamedTuple):
     source: Sequence[str]
     target: Sequence[str]
     tickets: Mapping[str, str]
-    streams: int | None = None  # The endless calls that the proxies carry, if every proxy can count them.
 
 
 def plan_route(direction: Direction, options: CutoverOptions, old: Side, new: Side) -> tuple[RoutePlan, Inspection]:
@@ -45,6 +45,8 @@ def plan_route(direction: Direction, options: CutoverOptions, old: Side, new: Si
     urls = {side: [each.url for each in voters[side] if each.url] for side in voters}
     proxies = Proxies(options.proxy, options.proxy_hosts)
     reports, blockers = proxies.check([*urls[old], *urls[new]])
+    if blockers and not reports:
+        blockers[-1] += f". {WITHOUT_PROXY}"
     warnings: list[str] = []
     for side in voters:
         if unknown := ", ".join(each.id for each in voters[side] if not each.url):
@@ -75,10 +77,15 @@ def plan_route(direction: Direction, options: CutoverOptions, old: Side, new: Si
             blockers.append(f"only one cluster uses TLS, and {name} passes TLS through. Restart it without --tcp")
         elif report["tcp"] and "https" in schemes[1]:
             warnings.append(TCP_WITH_TLS.format(name=new.name))
-    tickets = {host: each["ticket"] for host, each in reports.items()}
-    counts = [each["streams"] for each in reports.values() if "streams" in each]
-    plan = RoutePlan(urls[source], urls[target], tickets, sum(counts) if len(counts) == len(reports) else None)
+    plan = RoutePlan(urls[source], urls[target], {host: each["ticket"] for host, each in reports.items()})
     return plan, Inspection(blockers, [capitalize_first(text) for text in warnings])
+
+
+def count_proxied_streams(options: CutoverOptions) -> int | None:
+    """Return the number of endless calls that the proxies carry, or None if a proxy cannot count them."""
+    proxies = Proxies(options.proxy, options.proxy_hosts)
+    counts = [each["streams"] for each in proxies.check([])[0].values() if "streams" in each]
+    return sum(counts) if len(counts) == len(proxies.hosts) else None
 
 
 def check_current_route(proxies: Proxies, primary: Sequence[str]) -> str:

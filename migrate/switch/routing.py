@@ -96,6 +96,11 @@ class Router:
             proxy_hosts=saved.get("proxy_hosts", ""),
         )
 
+    def remember_proxy(self, options: CutoverOptions, plan: RoutePlan) -> None:
+        """Save a proxy that has passed its check, because Ctrl-C can also undo the switch before the hold."""
+        if options.proxy and not self.is_pending:
+            self.state_file.save(routing=_routing(options, plan.source, plan.target))
+
     def log_in(self, options: CutoverOptions, pause: Pause, cleanup: ExitStack) -> None:
         if options.proxy:
             self._logged_in = Proxies(options.proxy, options.proxy_hosts)

@@ -48,6 +48,8 @@ def _draw(progress: Progress, poll: ProgressSource, finished: threading.Event) -
             with suppress(MigrateError):  # the process may be about to exit
                 text, done, total = poll()
                 progress.update(task, description=text, completed=done, total=total or None)
+        # After the terminal has closed, the bar's final line break would go to the JSON log.
+        progress.console.quiet = not progress.console.file.isatty()
 
 
 def copy_progress(copy: dict[str, Any]) -> tuple[str, int, int]:

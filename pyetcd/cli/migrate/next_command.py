@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from pyetcd.cli.migrate.terminal_output import format_command, indented
+from pyetcd.command_line.redact_args import without_secrets
 
 
 def start_command(plan_arguments: Sequence[str]) -> str:
@@ -15,4 +16,5 @@ def start_command(plan_arguments: Sequence[str]) -> str:
             next(words, None)
         elif not word.startswith("--fence="):
             argv.append(word)
-    return indented(format_command(argv))
+    note = "" if without_secrets(argv) == argv else "\n# Replace the asterisks with your password."
+    return indented(format_command(argv) + note)

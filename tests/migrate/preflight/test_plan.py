@@ -191,6 +191,6 @@ def test_plan_reports_a_blocker_if_a_parent_of_the_data_directory_is_a_regular_f
 @pytest.mark.parametrize("fence", [["--fence", "none"], ["--fence=none"], []])
 def test_next_command_has_the_options_of_the_plan_without_the_fence_and_the_password(fence: list[str]) -> None:
     command = start_command(["plan", "--from=a:2379", *fence, "--seed", "my seed.db", "--user=root:secret"])
-    words = [each for each in shlex.split(command) if each.strip()]
+    words = [each for each in shlex.split(command, comments=True) if each.strip()]
     assert words[:-1] == ["pyetcd", "migrate", "start", "--from=a:2379", "--seed", "my seed.db"]
     assert "secret" not in command

@@ -4,6 +4,7 @@ from collections import Counter
 from types import SimpleNamespace
 
 import pytest
+from pyetcd.migrate.runner import coordinator
 from pyetcd.migrate.switch.client_effects import describe_ended_calls, describe_silent_members, describe_undo_causes
 from pyetcd.migrate.switch.options import CutoverOptions
 from pyetcd.migrate.switch.voters import Voter
@@ -49,3 +50,11 @@ def test_only_downloads_and_streams_outside_the_proxy_predict_an_undo(calls, pro
 def test_only_a_silent_member_is_named(responds, expected):
     voters = [Voter("a", "http://a:2379"), Voter("b", "http://b:2379", responds), Voter("c", "", False)]
     assert_one_warning(describe_silent_members(SimpleNamespace(name="the target", voters=lambda: voters)), expected)
+
+
+@pytest.mark.parametrize(("proxied", "expected"), [([1, 1, 2], ""), ([1, 1, 1, 1], "outside the proxy")])
+def test_stream_counts_as_direct_only_if_every_sample_shows_it(monkeypatch, proxied, expected):
+    counts = iter(proxied)
+    monkeypatch.setattr(coordinator, "count_proxied_streams", lambda _: next(counts))
+    side = SimpleNamespace(name="the source", open_calls=lambda: Counter(Watch=2))
+    assert_one_warning(coordinator.CutoverCoordinator._predict_undo(None, CutoverOptions(), side), expected)

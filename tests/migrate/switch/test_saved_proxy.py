@@ -22,7 +22,7 @@ def test_undone_cutover_keeps_its_proxy_and_status_checks_it_with_the_access_of_
     agent.touch()
     with Scene(tmp_path, "move", has_faults=True) as scene:
         proxy, move = start_proxy(scene.start(), "one"), scene.process
-        (tmp_path / "fail-fence").touch()
+        (tmp_path / "fail-prepare").touch()
         assert "undone" in move.refusal("cutover", "--proxy=etcd-proxy", "--proxy-hosts=one")
         move.restart()
         move.send("cutover")
