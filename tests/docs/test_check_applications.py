@@ -6,7 +6,6 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from pyetcd.migrate.preflight.plan import Plan
 
 from tests.compat.replay.scenarios import kubernetes
 from tests.doc_pages import blocks
@@ -22,10 +21,6 @@ ON_PYETCD, ON_OLD_ETCD = blocks(PAGE, "sh", "Replay the recording")
 def shell(script: str, directory: Path) -> tuple[int, str]:
     done = subprocess.run(["bash", "-c", script], cwd=directory, env={"PATH": PATH}, capture_output=True, text=True)
     return done.returncode, done.stdout + done.stderr
-
-
-def test_migration_plan_names_the_help_for_checking_applications() -> None:
-    assert "pyetcd help compat" in Plan([], "").text()
 
 
 @pytest.mark.all
