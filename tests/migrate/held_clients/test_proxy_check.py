@@ -49,6 +49,7 @@ def test_check_accepts_a_member_with_authentication(server, tmp_path, flags):
         state = proxy.check(url)
     assert state.pop("ticket") and state.pop("members") == {url: USABLE, server.endpoint: USABLE}
     assert (state.pop("json_clients"), state.pop("json_problems")) == (False, {})
+    assert state.pop("streams", None) == (None if flags else 0)
     assert state == {"route": [server.endpoint], "held": False, "serving": True, "tcp": bool(flags)}
 
 
