@@ -8,30 +8,26 @@ from pathlib import Path
 from statistics import median
 from urllib.request import urlopen
 
+from tests.bench.measure import cpu_seconds
 from tests.servers import Server
 from tests.upstream_tools import require_tool
-
-
-def cpu_seconds(server):
-    fields = Path(f"/proc/{server.process.pid}/stat").read_text().rpartition(")")[2].split()
-    return (int(fields[11]) + int(fields[12])) / 100
 
 
 def cpu_until_healthy(server):
     server.start()
     urlopen(f"{server.url}/health", timeout=60).close()
-    return cpu_seconds(server)
+    return cpu_seconds(server.process.pid)
 
 
 def measure(command, puts, clients):
     with tempfile.TemporaryDirectory(prefix="crash-restart-") as folder, Server([command], Path(folder)) as server:
-        before = cpu_seconds(server)
+        before = cpu_seconds(server.process.pid)
         load = "put", f"--total={puts}", f"--clients={clients}", "--val-size=512", "--key-space-size=5000"
         benchmark = require_tool("benchmark"), f"--endpoints={server.endpoint}", "--precise", *load
         output = subprocess.run(benchmark, capture_output=True, text=True, check=True, timeout=600).stdout
         written = re.search(r"\nwrite_bytes: (\d+)", Path(f"/proc/{server.process.pid}/io").read_text())[1]
         results = {
-            "µs per put": (cpu_seconds(server) - before) / puts * 1e6,
+            "µs per put": (cpu_seconds(server.process.pid) - before) / puts * 1e6,
             "p99 in ms": float(re.search(r"\s99% in (\S+)", output)[1]) * 1000,
             "MB written": int(written) / 1e6,
         }
