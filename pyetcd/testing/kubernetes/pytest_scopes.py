@@ -92,11 +92,13 @@ class WideFixtures:
     def pytest_runtest_makereport(self, item: pytest.Item) -> Generator[None, Any, Any]:
         """Attach the lines for the summary, which another process prints under pytest-xdist."""
         report = yield
-        if self._users_cluster and report.when == "teardown":
-            # Only the request knows the fixtures that came from getfixturevalue().
-            has_requested = self._uses_control_plane(getattr(item, "_request", None) or item)
-            report.pyetcd_redirected = self._was_redirected and not has_requested
-            self._was_redirected = False
+        if self._is_isolated or report.when != "teardown":
+            return report
+        # Only the request knows the fixtures that came from getfixturevalue().
+        has_requested = self._uses_control_plane(getattr(item, "_request", None) or item)
+        report.pyetcd_redirected = self._was_redirected and not has_requested
+        self._was_redirected = False
+        if self._users_cluster:
             report.pyetcd_notices = [
                 f"tests can still reach your Kubernetes {self._users_cluster}. "
                 f"To hide it, set {SETTING} = true in pytest's configuration.",

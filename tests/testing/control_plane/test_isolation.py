@@ -153,12 +153,12 @@ def test_without_isolation_other_tests_run_first_and_the_redirection_spans_the_r
     assert "control_plane_isolation = true" in line
 
 
-def test_order_is_kept_without_a_notice_if_the_user_has_no_cluster(tmp_path, monkeypatch):
+def test_order_is_kept_and_the_redirected_test_is_named_if_the_user_has_no_cluster(tmp_path, monkeypatch):
     (tmp_path / "own").unlink()
     monkeypatch.delenv("KUBERNETES_SERVICE_HOST", raising=False)
     output, moments = run_suite(tmp_path)
     assert list(moments) == ["import", "first", "other", "between", "second", "cleanup", "exit"]
-    assert "pyetcd:" not in output
+    assert output.count("pyetcd:") == 1 and "\n  test_a.py::test_other\n" in output, output
 
 
 @pytest.mark.parametrize("workers", [0, pytest.param(1, marks=pytest.mark.all)])
