@@ -26,6 +26,17 @@ def find_program(name: str, override: str) -> str:
     raise FileNotFoundError(f"cannot find {name} in KUBEBUILDER_ASSETS, bin/k8s or PATH{install_advice(name)}")
 
 
+def assets_warning(api_server: str) -> str:
+    """Return a warning if ``api_server`` stands in for one that KUBEBUILDER_ASSETS lacks, or else an empty string."""
+    assets = os.environ.get("KUBEBUILDER_ASSETS")  # A Makefile leaves it empty if setup-envtest fails.
+    if assets is None or find_tool(str(Path(assets, API_SERVER).absolute())):
+        return ""
+    return (
+        f"KUBEBUILDER_ASSETS={assets!r} has no executable {API_SERVER}, so pyetcd used {api_server}, which can be "
+        "another Kubernetes version. Correct or unset the variable."
+    )
+
+
 def _asset_directories() -> Iterator[Path]:
     if assets := os.environ.get("KUBEBUILDER_ASSETS"):
         yield Path(assets).absolute()

@@ -10,7 +10,9 @@ from hashlib import sha256
 from pathlib import Path
 from typing import Any, Literal
 
-EntryKind = Literal["process", "store", "attempt", "api_server", "matched", "delayed", "lost", "note", "error"]
+EntryKind = Literal[
+    "process", "store", "attempt", "api_server", "matched", "delayed", "lost", "note", "warning", "error"
+]
 
 
 @dataclass(frozen=True)

@@ -20,8 +20,9 @@ def summarize(settings: RunSettings, run: RunDirectory) -> tuple[list[str], list
     counts: dict[EntryKind, Counter[str]] = defaultdict(Counter)
     for kind, subject, count in run.entries():
         counts[kind][str(subject)] += count
+    warnings = [f"Warning: {each}" for each in counts["warning"]]
     if not (servers := counts["api_server"]):
-        return [], [*counts["note"], *counts["error"]] or [NOT_READY if counts["attempt"] else NO_API_SERVER]
+        return warnings, [*counts["note"], *counts["error"]] or [NOT_READY if counts["attempt"] else NO_API_SERVER]
     lines = [f"Ran {pluralize(servers.total(), 'API server')} ({', '.join(servers)})."]
     if not counts["store"]:
         lines.append("The suite chose its own etcd, so pyetcd was not the store.")
@@ -36,4 +37,4 @@ def summarize(settings: RunSettings, run: RunDirectory) -> tuple[list[str], list
     if settings.lost_share:
         objects = "".join(f"\n  {each}" for each in counts["lost"].elements())
         lines.append(f"Lost {pluralize(counts['lost'].total(), 'response')} with --seed {settings.seed}.{objects}")
-    return [*lines, *counts["note"]], list(counts["error"])
+    return [*lines, *warnings, *counts["note"]], list(counts["error"])

@@ -16,7 +16,7 @@ from functools import partial
 from pathlib import Path
 from tempfile import mkdtemp
 
-from pyetcd.envtest.programs import ETCD, find_program
+from pyetcd.envtest.programs import ETCD, assets_warning, find_program
 from pyetcd.envtest.readiness import when_ready
 from pyetcd.envtest.run_directory import RunDirectory, RunSettings
 from pyetcd.envtest.stop_signals import stop_signals
@@ -26,14 +26,14 @@ from pyetcd.launch import watchdog
 from pyetcd.launch.polling import poll
 from pyetcd.launch.python_subprocess import python_module
 from pyetcd.launch.temporary_process import inherited_environment, start_process
+from pyetcd.operations.config.experimental_flags import translate_flag
 
 
 def main(path: str, name: str, parent: str, *flags: str) -> int:
     run = RunDirectory(Path(path))
     try:
         settings = run.read_settings()
-        program = python_module("pyetcd.cli.main") if name == ETCD else (find_program(name, settings.api_server),)
-        command = [*program, *flags]
+        command = _store_command(flags) if name == ETCD else [find_program(name, settings.api_server), *flags]
         if {"--help", "-h", "--version"}.intersection(flags):  # envtest looks for supported flags in the help.
             os.execve(command[0], command, inherited_environment())
         for process in watchdog.running(os.getpid()):
@@ -44,6 +44,8 @@ def main(path: str, name: str, parent: str, *flags: str) -> int:
                 run.record("store", command[0])
             else:
                 run.record("attempt", command[0])
+                if not settings.api_server and (warning := assets_warning(command[0])):
+                    run.record("warning", warning)
                 stack.enter_context(when_ready(command, partial(run.record, "api_server", command[0])))
             status = _wait(server, lambda: bool(signals) or os.getppid() != int(parent) or run.has_ended())
     except OSError as error:  # This is only a note, because envtest tries to start its servers several times.
@@ -53,6 +55,11 @@ def main(path: str, name: str, parent: str, *flags: str) -> int:
     if status:
         run.record("note", f"{name} exited with status {status}. {LOG_ADVICE}")
     return int(bool(status))
+
+
+def _store_command(flags: Sequence[str]) -> list[str]:
+    """envtest's own etcd is 3.5 or 3.6, which still has the ``--experimental-*`` flags."""
+    return [*python_module("pyetcd.cli.main"), *map(translate_flag, flags)]
 
 
 def _start_server(

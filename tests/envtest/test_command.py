@@ -95,6 +95,25 @@ def test_assets_of_a_makefile_are_used_and_the_status_is_the_commands(tmp_path, 
     assert main(["envtest", "--", "/bin/sh", "-c", f"{script}; {ending}"]) == status
 
 
+@pytest.mark.parametrize(
+    ("assets", "override", "warns"),
+    [("absent", "", True), ("", "", True), ("bin", "", False), (None, "", False), ("absent", "kube-apiserver", False)],
+)
+def test_assets_without_an_api_server_give_a_warning(tmp_path, monkeypatch, capsys, assets, override, warns):
+    monkeypatch.setenv("PATH", str(tmp_path / "bin"))
+    monkeypatch.setenv("TEST_ASSET_KUBE_APISERVER", override)
+    setting = "unset KUBEBUILDER_ASSETS" if assets is None else f"KUBEBUILDER_ASSETS={assets}"
+    script = f"{setting}; {install_healthy(tmp_path / 'bin')} | (read id; kill $id)"
+    assert main(["envtest", "--", "/bin/sh", "-c", script]) == 0
+    assert ("Warning: KUBEBUILDER_ASSETS" in capsys.readouterr().err) == warns
+
+
+def test_store_accepts_the_experimental_flags_of_older_etcd_versions(capfd):
+    flags = "--experimental-initial-corrupt-check=true --experimental-watch-progress-notify-interval 5s"
+    main(["envtest", "--", "/bin/sh", "-c", f'"$TEST_ASSET_ETCD" {flags} --version'])
+    assert "etcd Version" in capfd.readouterr().out
+
+
 def test_api_server_of_the_suite_takes_precedence_over_an_installed_one(tmp_path, monkeypatch):
     (tmp_path / "go.mod").touch()
     (tmp_path / "package").mkdir()
