@@ -5,68 +5,62 @@ from __future__ import annotations
 import argparse
 import os
 import secrets
-import sys
 from collections.abc import Sequence
 from contextlib import suppress
-from pathlib import Path
-from tempfile import TemporaryDirectory
 
 from pyetcd.command_line.option_types import Duration, Integer
 from pyetcd.command_line.parser import CommandParser
+from pyetcd.envtest.duplicates.search import LONG_LAG_SECONDS, find_duplicates
 from pyetcd.envtest.programs import API_SERVER, CONTROLLER_MANAGER, find_program, override_variable
-from pyetcd.envtest.run_directory import RunDirectory, RunSettings
-from pyetcd.envtest.suite import CannotStart, run_suite
-from pyetcd.envtest.summary import summarize
+from pyetcd.envtest.run_directory import RunSettings
+from pyetcd.envtest.single_run import COMMAND, finished_run, report
+from pyetcd.envtest.suite import CannotStart
 from pyetcd.installation import require_rocksdb
 
-COMMAND = "pyetcd envtest"
 CANNOT_START = 127
 
 
 def main(arguments: Sequence[str]) -> int:
-    """Run the suite. Return its exit status, or 1 if it passed without the requested environment."""
+    """Run the suite, and return the exit status that the help text describes."""
     parser = build_parser()
     options = parser.parse_args(arguments)
     command = options.command[1:] if options.command[:1] == ["--"] else options.command
     if not command:
         parser.error(f"missing command. Pass it after '--', as in: {COMMAND} -- make test")
-    if options.only and options.lag is None:
-        parser.error("--only selects the resources for --lag. Also pass --lag")
+    if options.only and options.lag is None and options.lost_responses is None and not options.find_duplicates:
+        parser.error("--only selects the resources for a fault. Also pass --lag, --lost-responses or --find-duplicates")
+    if options.accept_prefix and not options.find_duplicates:
+        parser.error("--accept-prefix accepts possible duplicates. Also pass --find-duplicates")
+    if options.find_duplicates and options.lag == 0:
+        parser.error("--find-duplicates needs a lag above 0. Raise or omit --lag")
     if options.seed is not None and options.lost_responses is None:
         parser.error("--seed selects the responses for --lost-responses. Also pass --lost-responses")
     require_rocksdb()
     settings = _settings(options)
-    if settings.lost_share:
-        _report(f"Losing responses with --seed {settings.seed}.")
-    with TemporaryDirectory(prefix="pyetcd-envtest-", ignore_cleanup_errors=True) as path:
-        run = RunDirectory(Path(path))
-        run.write_settings(settings)
-        try:
-            status = run_suite(command, run)
-        except CannotStart as error:
-            _report(str(error))
-            return CANNOT_START
-        lines, errors = summarize(settings, run)
-    for line in (*lines, *errors):
-        _report(line)
-    return status or int(bool(errors))
+    try:
+        if options.find_duplicates:
+            return find_duplicates(command, settings, options.accept_prefix or [])
+        with finished_run(command, settings) as run:
+            return run.status
+    except CannotStart as error:
+        report(str(error))
+        return CANNOT_START
 
 
 def _settings(options: argparse.Namespace) -> RunSettings:
     manager = os.environ.get(override_variable(CONTROLLER_MANAGER), "")
+    only, has_lag = options.only or [], options.lag is not None or options.find_duplicates
     return RunSettings(
         lag=options.lag or 0.0,
-        resources=options.only or [],
+        resources=only if has_lag else [],
         lost_share=options.lost_responses or 0.0,
+        lost_resources=[] if has_lag else only,
         seed=secrets.randbelow(1_000_000) if options.seed is None else options.seed,
         api_server=os.environ.get(override_variable(API_SERVER), ""),
         controller_manager=find_program(CONTROLLER_MANAGER, manager) if options.gc else "",
         working_directory=os.getcwd(),
+        finds_duplicates=options.find_duplicates,
     )
-
-
-def _report(line: str) -> None:
-    print(f"{COMMAND}: {line}", file=sys.stderr, flush=True)
 
 
 def build_parser() -> CommandParser:
@@ -76,14 +70,30 @@ def build_parser() -> CommandParser:
         """Run an unchanged Go envtest suite with pyetcd as its store. Without options, no fault is injected.
 
         The exit status is that of COMMAND. If COMMAND succeeds without starting an API server through pyetcd, the exit
-        status is 1.""",
+        status is 1. With --find-duplicates, it is also 1 for possible duplicates, and tests that fail only under the
+        lag do not count.""",
         """
+        pyetcd envtest --find-duplicates -- make test
         pyetcd envtest --lag 200ms -- make test
         pyetcd envtest --lag 200ms --only pods --lost-responses 0.2 --gc -- make test
         """,
         allow_abbrev=False,
     )
     add = parser.add_argument
+    add(
+        "--find-duplicates",
+        action="store_true",
+        help="Report objects that a stale cache may have duplicated. COMMAND runs without faults, and then with "
+        f"{LONG_LAG_SECONDS:g}s of lag on the resources that it created with generateName. --lag and --only override "
+        "these choices.",
+    )
+    add(
+        "--accept-prefix",
+        action="append",
+        metavar="PREFIX",
+        help="Accept the possible duplicates that have this generateName, in which * matches any text. You can repeat "
+        "this option.",
+    )
     add(
         "--lag",
         type=Duration(),
@@ -95,7 +105,8 @@ def build_parser() -> CommandParser:
         type=_resources,
         action="extend",
         metavar="RESOURCES",
-        help="Delay only these comma-separated resources, such as pods,jobs.batch (default: all).",
+        help="Delay only these comma-separated resources, such as pods,jobs.batch (default: all). Without a lag, "
+        "this selects the resources for --lost-responses.",
     )
     add(
         "--lost-responses",

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ssl
+import time
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from typing import Any
@@ -11,9 +12,11 @@ from twisted.internet.error import CannotListenError
 
 from pyetcd.envtest.api_server import APIServer
 from pyetcd.envtest.delay_line import DelayLine
+from pyetcd.envtest.duplicates.recorder import Recorder
 from pyetcd.envtest.lag import Lag
 from pyetcd.envtest.lost_responses import LostResponses
 from pyetcd.envtest.run_directory import RunDirectory, RunSettings
+from pyetcd.envtest.selection import Selection
 from pyetcd.operations.logs.logger import Logger
 from pyetcd.server.process.os_setup import raise_file_limit
 from pyetcd.testing.background_loop import BackgroundLoop
@@ -24,11 +27,12 @@ from pyetcd.transport.net.tls_transport import TLSTransport
 
 
 class FaultProxy(TLSProxy):
-    def __init__(self, server: APIServer, lag: Lag | None, losses: LostResponses) -> None:
+    def __init__(self, server: APIServer, lag: Lag | None, losses: LostResponses, recorder: Recorder | None) -> None:
         super().__init__()
         self._server = server
         self._lag = lag
         self._losses = losses
+        self._recorder = recorder
         self._identity = serving_context(server.certificate, server.key, server.client_authority)
 
     def listen(self, reactor: Any) -> None:
@@ -52,7 +56,8 @@ class FaultProxy(TLSProxy):
             line.seconds = 0.0
             if self._lag and request.verb == "watch" and request.plural:
                 return self._lag.intercept(request, line)
-            return self._losses.intercept(request)
+            fault = self._losses.intercept(request)
+            return self._recorder.intercept(request, fault) if self._recorder else fault
 
         relay = Relay(intercept)
         relay.attach(client, server)
@@ -62,8 +67,11 @@ class FaultProxy(TLSProxy):
 def running_proxy(server: APIServer, settings: RunSettings, run: RunDirectory) -> Iterator[None]:
     raise_file_limit(Logger())  # Each watch needs two sockets.
     with closing(BackgroundLoop("proxy")) as loop:
-        lag = Lag(server, settings, run, loop.reactor) if settings.lag else None
-        proxy = FaultProxy(server, lag, LostResponses(settings, run))
+        selection, recorder = Selection(server, loop.reactor), None
+        if settings.finds_duplicates:
+            recorder = Recorder(run, server.folder.name, settings.current_package(), time.monotonic)
+        lag = Lag(settings, run, selection, recorder) if settings.lag or recorder else None
+        proxy = FaultProxy(server, lag, LostResponses(settings, run, selection), recorder)
 
         async def listen() -> None:
             proxy.listen(loop.reactor)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import asdict, dataclass, field
@@ -11,21 +12,33 @@ from pathlib import Path
 from typing import Any, Literal
 
 EntryKind = Literal[
-    "process", "store", "attempt", "api_server", "matched", "delayed", "lost", "note", "warning", "error"
-]
+    "process", "store", "attempt", "api_server",
+    "watched", "matched", "delayed", "uncounted", "eligible", "lost",
+    "creation", "step",
+    "note", "warning", "error",
+]  # fmt: skip
 
 
 @dataclass(frozen=True)
 class RunSettings:
-    """``api_server`` is the user's own TEST_ASSET_KUBE_APISERVER. ``controller_manager`` is empty without ``--gc``."""
+    """``api_server`` is the user's own TEST_ASSET_KUBE_APISERVER. ``controller_manager`` is empty without ``--gc``.
+
+    ``resources`` get the lag, and ``lost_resources`` get the lost responses. An empty list selects all resources.
+    """
 
     lag: float = 0.0
     resources: list[str] = field(default_factory=list)
     lost_share: float = 0.0
+    lost_resources: list[str] = field(default_factory=list)
     seed: int = 0
     api_server: str = ""
     controller_manager: str = ""
     working_directory: str = "."
+    finds_duplicates: bool = False
+
+    def current_package(self) -> str:
+        """Return the directory of the Go package that has started this wrapper."""
+        return os.path.relpath(os.getcwd(), self.working_directory)
 
 
 class RunDirectory:

@@ -23,8 +23,8 @@ class CannotStart(Exception):
     """The user's command could not be executed."""
 
 
-def run_suite(command: Sequence[str], run: RunDirectory) -> int:
-    """Return the exit status as a shell reports it, after all servers have ended."""
+def run_suite(command: Sequence[str], run: RunDirectory) -> tuple[int, bool]:
+    """Return the exit status as a shell reports it, and whether a signal stopped the run. All servers have ended."""
     environment = os.environ | {override_variable(name): _write_wrapper(run, name) for name in (ETCD, API_SERVER)}
     # Go's test cache misses the variables that TestMain reads, but it depends on GODEBUG, which may have unknown keys.
     environment["GODEBUG"] = f"{os.environ.get('GODEBUG', '')},pyetcdrun={run.path.name}".lstrip(",")
@@ -44,8 +44,8 @@ def run_suite(command: Sequence[str], run: RunDirectory) -> int:
         watchdog.end(remaining | {tuple(subject) for kind, subject, _ in run.entries() if kind == "process"})
         status = process.wait()
     if signals:
-        return 128 + signals[0]
-    return status if status >= 0 else 128 - status
+        return 128 + signals[0], True
+    return (status if status >= 0 else 128 - status), False
 
 
 def _write_wrapper(run: RunDirectory, name: str) -> str:

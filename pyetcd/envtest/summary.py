@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
+from collections.abc import Iterator
 
 from pyetcd.command_line.plurals import pluralize
 from pyetcd.envtest.run_directory import EntryKind, RunDirectory, RunSettings
@@ -14,12 +15,15 @@ NO_API_SERVER = (
 LOG_ADVICE = "To see its log, set KUBEBUILDER_ATTACH_CONTROL_PLANE_OUTPUT=true."
 NOT_READY = f"The API server was stopped before it was ready. {LOG_ADVICE}"
 
+Counts = dict[EntryKind, Counter[str]]
+
 
 def summarize(settings: RunSettings, run: RunDirectory) -> tuple[list[str], list[str]]:
     """Return the lines of the summary, and the errors that fail the run."""
-    counts: dict[EntryKind, Counter[str]] = defaultdict(Counter)
+    counts: Counts = defaultdict(Counter)
     for kind, subject, count in run.entries():
-        counts[kind][str(subject)] += count
+        if kind not in ("creation", "step"):  # These are all different, so their counts would fill the memory.
+            counts[kind][str(subject)] += count
     warnings = [f"Warning: {each}" for each in counts["warning"]]
     if not (servers := counts["api_server"]):
         return warnings, [*counts["note"], *counts["error"]] or [NOT_READY if counts["attempt"] else NO_API_SERVER]
@@ -29,12 +33,38 @@ def summarize(settings: RunSettings, run: RunDirectory) -> tuple[list[str], list
     if settings.lag:
         resources = "".join(f"\n  {name}: {count}" for name, count in counts["delayed"].most_common())
         lines.append(f"Delayed {pluralize(counts['delayed'].total(), 'watch event')} by {settings.lag:g} s.{resources}")
-        lines += [
-            f"Warning: No watch matched --only {name}. To see the watched resources, run without --only."
-            for name in settings.resources
-            if name not in counts["matched"]
-        ]
+        warnings += (f"Warning: {each}" for each in _unused_lag(settings, counts))
     if settings.lost_share:
         objects = "".join(f"\n  {each}" for each in counts["lost"].elements())
         lines.append(f"Lost {pluralize(counts['lost'].total(), 'response')} with --seed {settings.seed}.{objects}")
+        warnings += (f"Warning: {each}" for each in _unused_losses(settings, counts))
     return [*lines, *warnings, *counts["note"]], list(counts["error"])
+
+
+def _unused_lag(settings: RunSettings, counts: Counts) -> Iterator[str]:
+    if not (watched := ", ".join(sorted(counts["watched"]))):
+        yield (
+            "The lag had no effect, because the suite opened no watch. A test that calls Reconcile with a direct "
+            "client has no cache. Start a manager in the suite."
+        )
+        return
+    for name in settings.resources:
+        if name not in counts["matched"]:
+            yield f"No watch matched --only {name}, so it had no lag. The suite watched {watched}."
+    if (counts["matched"] or not settings.resources) and not (counts["delayed"] or counts["uncounted"]):
+        yield (
+            f"The lag had no effect, because the watches of {', '.join(counts['matched']) or watched} had no events. "
+            "Run tests that change these resources while the manager runs."
+        )
+
+
+def _unused_losses(settings: RunSettings, counts: Counts) -> Iterator[str]:
+    if not (eligible := ", ".join(sorted(counts["eligible"]))):
+        yield (
+            "--lost-responses had no effect, because pyetcd saw no creation of an object with a controller owner. "
+            "Check that the suite runs a controller that sets owner references."
+        )
+        return
+    for name in settings.lost_resources:
+        if name not in counts["matched"]:
+            yield f"No creation with a controller owner matched --only {name}. Choose from {eligible}."

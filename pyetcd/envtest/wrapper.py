@@ -65,16 +65,16 @@ def _store_command(flags: Sequence[str]) -> list[str]:
 def _start_server(
     run: RunDirectory, settings: RunSettings, name: str, command: Sequence[str], stack: ExitStack
 ) -> subprocess.Popen[bytes]:
-    has_faults = bool(settings.lag or settings.lost_share)
-    if name == ETCD or not (has_faults or settings.controller_manager):
+    needs_proxy = bool(settings.lag or settings.lost_share or settings.finds_duplicates)
+    if name == ETCD or not (needs_proxy or settings.controller_manager):
         return _start(command, stack)
     # These imports are slow, and envtest waits for four runs of this program at each start.
     from pyetcd.envtest.api_server import APIServer
     from pyetcd.envtest.garbage_collector import GarbageCollector
 
-    server = APIServer(command, Path(mkdtemp(dir=run.path)), is_behind_proxy=has_faults)
+    server = APIServer(command, Path(mkdtemp(dir=run.path)), is_behind_proxy=needs_proxy)
     process = _start(server.command, stack)
-    if has_faults:
+    if needs_proxy:
         from pyetcd.envtest.proxy import running_proxy
 
         stack.enter_context(running_proxy(server, settings, run))

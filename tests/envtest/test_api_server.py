@@ -1,6 +1,7 @@
 """``pyetcd envtest`` with a real API server."""
 
 import json
+import re
 import time
 from contextlib import ExitStack
 
@@ -8,7 +9,7 @@ import pytest
 import yaml
 
 from pyetcd.launch.polling import poll
-from tests.envtest.runs import CONFIG_MAPS, PATIENCE, owned, suite
+from tests.envtest.runs import CONFIG_MAPS, PATIENCE, WAITING_COMMAND, owned, start, start_servers, suite
 from tests.testing.control_plane.planes import CRD_FILE, WORKLOAD, assets
 
 pytestmark = pytest.mark.all
@@ -38,7 +39,7 @@ def test_lag_delays_only_the_selected_resource_and_keeps_the_order(tmp_path):
 
 @pytest.mark.filterwarnings("ignore:Attribute's length")
 def test_proxy_keeps_identities_and_loses_only_real_creations_with_a_controller(tmp_path):
-    with suite(tmp_path, "--lost-responses=100%", "--seed=7") as run:
+    with suite(tmp_path, "--lost-responses=100%", "--seed=7", "--only=cm") as run:
         api, review = run.api, ("POST", "/apis/authentication.k8s.io/v1/selfsubjectreviews", {"metadata": {}})
         user = run.user(name := "system:serviceaccount:default:" + "a" * 60, "readers")
         identity = user.json(*review)["status"]["userInfo"]
@@ -50,6 +51,7 @@ def test_proxy_keeps_identities_and_loses_only_real_creations_with_a_controller(
             assert api.status("POST", f"{CONFIG_MAPS}?dryRun=All", owned(name), headers) == 201
             assert api.status("POST", CONFIG_MAPS, owned(f"{name}-shared", controller=False), headers) == 201
             assert [api.status("POST", CONFIG_MAPS, owned(name), headers) for _ in range(2)] == [500, 409]
+        assert api.status("POST", "/api/v1/namespaces/default/secrets", owned("other") | {"kind": "Secret"}) == 201
         apply = (
             f"{CONFIG_MAPS}/applied?fieldManager=a",
             owned("applied"),
@@ -58,6 +60,33 @@ def test_proxy_keeps_identities_and_loses_only_real_creations_with_a_controller(
         assert [api.status("PATCH", *apply) for _ in range(2)] == [500, 200]
     lines = "".join(f"  create configmaps default/{name}\n" for name in ("json", "protobuf", "applied"))
     assert run.summary.endswith(f"Lost 3 responses with --seed 7.\n{lines}")
+
+
+def test_search_tells_duplicates_from_replacements_in_each_encoding(tmp_path_factory):
+    encodings = {"json": {"Accept-Encoding": "gzip"}, "protobuf": PROTOBUF, "cbor": {"Accept": "application/cbor"}}
+    only_metadata = {"Accept": f"{PROTOBUF['Accept']};as=PartialObjectMetadata;g=meta.k8s.io;v=v1"}
+
+    def create(api, prefix, headers):
+        metadata = owned("")["metadata"] | {"generateName": f"{prefix}-", "labels": {prefix: ""}}
+        assert api.status("POST", CONFIG_MAPS, {"metadata": metadata, "data": {"a": "a" * 140_000}}, headers) == 201
+
+    def has_delayed_all_events():
+        return sum(count for kind, _, count in run.directory.entries() if kind == "delayed") == 6 * len(encodings)
+
+    with ExitStack() as stack, start("--find-duplicates", "--lag=1h", "--", *WAITING_COMMAND) as process:
+        for count in (1, 2):
+            run = start_servers(process, tmp_path_factory.mktemp("run"), stack)
+            api = run.api
+            stack.enter_context(api.open("GET", f"{CONFIG_MAPS}?watch=true", None, only_metadata))
+            for name, headers in [*encodings.items()] * count:
+                create(api, name, headers)
+                create(api, "replaced", headers)
+                assert api.status("DELETE", f"{CONFIG_MAPS}?labelSelector=replaced", None, headers) == 200
+            assert count == 1 or poll(has_delayed_all_events, PATIENCE)
+            print(file=process.stdin, flush=True)
+        output = process.communicate(timeout=PATIENCE)[1]
+    assert re.findall(r"Possible duplicates: configmaps default/(\w+)", output) == list(encodings), output
+    assert process.returncode == 1 and output.count("Owner: Secret owner") == 3
 
 
 def test_gc_deletes_namespaces_and_dependents_of_a_new_crd_but_leaves_workloads_alone(tmp_path):

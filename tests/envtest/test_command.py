@@ -48,6 +48,8 @@ def no_programs(tmp_path, monkeypatch):
         ("--lost-responses=nan -- true", "expected a share from 0 to 1"),
         ("--lag=1 --only=, -- true", "expected resources"),
         ("--only=pods -- true", "Also pass --lag"),
+        ("--accept-prefix=a -- true", "Also pass --find-duplicates"),
+        ("--find-duplicates --lag=0 -- true", "needs a lag above 0"),
         ("--seed=1 -- true", "Also pass --lost-responses"),
     ],
 )

@@ -52,7 +52,7 @@ def test_seed_repeats_the_losses_despite_other_names_resources_and_failed_starts
     def statuses(seed, name, *others):
         run = RunDirectory(tmp_path_factory.mktemp("run"))
         for _ in range(1 + len(others)):
-            losses = LostResponses(RunSettings(lost_share=0.2, seed=seed), run)
+            losses = LostResponses(RunSettings(lost_share=0.2, seed=seed), run, None)
         response = Response(201, [], json.dumps(owned(name)).encode())
         return [[losses.respond(each, response).status for each in (*others, "pods")].pop() for _ in range(500)]
 
