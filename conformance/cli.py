@@ -430,7 +430,7 @@ def _add_client_options(parser: argparse.ArgumentParser) -> None:
         type=Integer(1, 1_000_000),
         default=5,
         metavar="N",
-        help="Number of keys that the clients read and write (default: 5).",
+        help="Number of keys that all clients read and write (default: 5).",
     )
 
 

@@ -1,17 +1,101 @@
-"""The Kubernetes versions that the profile covers. The requests that 1.38 added have their own tests."""
+"""The Kubernetes versions that the profile covers, and the verdict for each of them."""
 
 from __future__ import annotations
 
+import enum
+from collections.abc import Collection, Sequence
+from typing import NamedTuple
+
+from pyetcd.pb.rpc_pb2 import TxnRequest
+
 BASE_VERSION, NEW_VERSION = "1.37", "1.38"
+VERSIONS = (BASE_VERSION, NEW_VERSION)
 NEW_GUARANTEE_SUFFIX = "_1_38"
-"""Marks a guarantee that the stress test checked with the requests of the new version."""
+"""Marks a guarantee that only the requests of the new version have violated."""
 
 
-def describe_coverage(has_base: bool, has_new: bool, failures: int, new_failures: int) -> str:
-    """Return the sentences of a verdict about the versions. Only the new version's tests found ``new_failures``."""
-    versions = [BASE_VERSION] * has_base + [NEW_VERSION] * has_new
-    text = f"The tests cover Kubernetes {' and '.join(versions)}."
-    if not (new_failures and has_base):
+class Effect(enum.Enum):
+    """What a difference means for the API server, beginning with the worst effect."""
+
+    CANNOT_START = "the API server cannot start on an empty store"
+    REJECTED_WRITE = "writes of objects fail"
+    INCONSISTENT = "concurrent requests can get wrong results, such as a false conflict or an outdated object"
+    WRONG_WRITE = "a write can get a wrong result"
+    WRONG_READ = "a get or list can return wrong objects, counts or revisions"
+    WRONG_HISTORY = "a list or watch at a compacted revision returns wrong data instead of 410 Gone"
+    WRONG_EVENTS = "a watch can miss changes or deliver wrong ones"
+    UNFINISHED = "the effect is unknown, because a test could not finish"
+    FAILED_REQUEST = "valid requests fail"
+    WRONG_ERROR = "the API server does not get the error that makes a client list again or wait"
+    WRONG_LEASE = "objects with a TTL, such as Events, can expire at the wrong time"
+    WRONG_PROGRESS = "progress notifications are wrong or missing, so the watch cache can be outdated or repeat events"
+    MALFORMED = "a response has a wrong field"
+    ENDED_WATCH = "a watch can end early, so its client must start again"
+    KEPT_HISTORY = "a list or watch at a compacted revision succeeds, which is harmless because its data was correct"
+
+
+class Finding(NamedTuple):
+    """``where`` is a case or a guarantee. ``is_new`` means that only the new version sends the affected request."""
+
+    effect: Effect
+    where: str
+    is_new: bool = False
+
+
+_GUARANTEE_EFFECTS = {
+    "initial_revision": Effect.CANNOT_START,
+    "first_write": Effect.WRONG_WRITE,
+    "linearizable": Effect.INCONSISTENT,
+    "exclusive": Effect.INCONSISTENT,
+    "error_free": Effect.FAILED_REQUEST,
+    "well_formed": Effect.MALFORMED,
+    "bookmarkable": Effect.WRONG_PROGRESS,
+}
+
+
+def guarantee_finding(name: str, where: str) -> Finding:
+    plain = name.removesuffix(NEW_GUARANTEE_SUFFIX)
+    return Finding(_GUARANTEE_EFFECTS.get(plain, Effect.WRONG_EVENTS), where, plain != name)
+
+
+def is_new_transaction(request: object) -> bool:
+    """Return whether a request is an update or deletion without a failure branch. All versions create that way."""
+    return isinstance(request, TxnRequest) and not request.failure and any(c.mod_revision for c in request.compare)
+
+
+def worst(findings: Sequence[Finding], version: str = NEW_VERSION) -> Finding | None:
+    relevant = (each for each in findings if version == NEW_VERSION or not each.is_new)
+    return min(relevant, key=lambda each: list(Effect).index(each.effect), default=None)
+
+
+def version_verdicts(
+    findings: Sequence[Finding], tested: Collection[str], has_compaction: bool, accepted: Sequence[Finding] = ()
+) -> dict[str, str]:
+    """Return the worst effect for each version. A baseline has accepted the findings in ``accepted``."""
+    verdicts = {}
+    for version in VERSIONS:
+        failed, overall = worst(findings, version), worst([*findings, *accepted], version)
+        parts = [f"{failed.effect.value} ({failed.where})"] if failed else []
+        if overall and overall != failed:
+            parts.append(f"{overall.effect.value} ({overall.where}, accepted by the baseline)")
+        clean = "no difference found" + ("" if has_compaction else ", but compaction was not tested")
+        verdicts[version] = "; ".join(parts) or (clean if version in tested else "not tested")
+    return verdicts
+
+
+def version_lines(verdicts: dict[str, str]) -> list[str]:
+    return [f"Kubernetes {version}: {text}." for version, text in verdicts.items()]
+
+
+def describe_coverage(tested: Sequence[str], failures: int, new_failures: int, compaction_advice: str) -> str:
+    """Return the sentences of a verdict about the versions. Only the new version's requests had ``new_failures``.
+
+    ``compaction_advice`` says how to test compaction, and is empty if the run has tested it.
+    """
+    text = f"The tests cover Kubernetes {' and '.join(tested)}."
+    if compaction_advice:
+        text = f"The result is incomplete, because Kubernetes needs compaction. To test it, {compaction_advice}."
+    if not (new_failures and BASE_VERSION in tested):
         return text
     subject = "The failure" if new_failures == failures else f"Of the {failures} failures, {new_failures}"
     verb = "affects" if new_failures in (1, failures) else "affect"

@@ -21,9 +21,11 @@ from .case_format.case_files import CASES, load_all, matches
 from .case_format.parse import CaseError
 from .differential.command import duel
 from .execution.accepted_differences import (
+    ALL_FIELDS,
     FULL_PROFILE,
     KUBERNETES_PROFILE,
     NEW_KUBERNETES,
+    has_differences,
     is_old_baseline,
     release_baseline,
     remove_accepted,
@@ -36,14 +38,17 @@ from .execution.runner import CaseResult, run_case
 from .fault_injection.command import hunt
 from .generated.runner import SequenceRunner
 from .generated.sequences import GeneratedCase, generated_cases
+from .initial_revision import START_CASE, first_write_violations, initial_violations
+from .kubernetes_versions import version_lines
 from .report import Report, write_html, write_json, write_junit
 from .report.causes import by_cause, describe_cause
 from .report.write_reports import check_reports_writable, write_reports
-from .skip_reasons import OLD_BASELINE
+from .skip_reasons import INVALID_START, OLD_BASELINE
 from .stress.as_case import STRESS_CASE, run_stress_case
 from .stress.command import stress
 from .targets.target import (
     ManagedTarget,
+    RemoteTarget,
     Target,
     read_version,
     remote_targets,
@@ -69,15 +74,25 @@ def run(arguments: argparse.Namespace) -> int:
     more = [] if arguments.cases else [*generated_cases(arguments.seed), STRESS_CASE]
     cases = _cases(arguments, more)
     check_reports_writable(arguments, "write_baseline")
-    target, version = _target(arguments)
+    target, version, wrong_start = _target(arguments)
     console = terminal()
     with restore_external_servers(target), closing(SequenceRunner(target, arguments.kubernetes)) as sequences:
         release = Baseline(release_baseline(version) if arguments.own_release else ())
-        results = _run_all(arguments, cases, target, sequences)
+        is_known = arguments.write_baseline or any(
+            each.where.startswith(START_CASE.name) for each in arguments.baseline
+        )
+        if wrong_start and not (target.managed or is_known):
+            results = [CaseResult(case, skip_reason=INVALID_START) for case in cases]
+        else:
+            results = _run_all(arguments, cases, target, sequences)
+        if wrong := wrong_start | (first_write_violations(target) if _checks_all_fields(arguments) else {}):
+            results.insert(0, CaseResult(START_CASE, violations=wrong, is_checked=dict.fromkeys(wrong, True)))
         report = Report(arguments.title or target.name, version, results, arguments.kubernetes, _command(arguments))
         _apply_baselines(arguments, report, release)
         sequences.minimize(results)
     report.unselected = len(list(Path(arguments.cases or CASES).rglob("*.txt"))) + len(more) - len(cases)
+    if isinstance(target, RemoteTarget) and target.external:
+        report.may_be_proxy = target.external.preflight.may_be_proxy
     write_reports(arguments, report, json=write_json, junit=write_junit, html=write_html)
     _print_differences(console, results)
     if arguments.kubernetes and (warning := version_warning(version)):
@@ -90,7 +105,7 @@ def run(arguments: argparse.Namespace) -> int:
     console.print("\n".join([*entries, report.summary(), *report.skip_messages()]))
     if not (report.compared_steps or report.is_checked):
         raise CannotTest("no case could run on this server: " + report.first_reason())
-    console.print(report.verdict())
+    console.print("\n".join([*version_lines(report.kubernetes_verdicts()), report.verdict()]))
     return 0 if report.same else 1
 
 
@@ -102,6 +117,10 @@ def _apply_baselines(arguments: argparse.Namespace, report: Report, release: Bas
     report.has_old_baseline = _has_old_baseline(arguments)
     if not arguments.baseline or (report.covers_new_kubernetes and not arguments.only):
         baseline.entries.add(NEW_KUBERNETES)
+    report.checks_all_fields, report.findings_before_baseline = _checks_all_fields(arguments), report.findings
+    is_update = has_differences(arguments.baseline)
+    if (is_update and not arguments.only) or not (is_update or report.same):
+        baseline.entries.add(ALL_FIELDS)
     was_tested = remove_accepted(report.results, baseline).__contains__
     report.accepted, report.fixed = baseline.accepted_count, baseline.fixed(was_tested)
     report.accepted_entries = baseline.accepted
@@ -129,7 +148,9 @@ def _run_all(
             return run_case(case, target, kubernetes=arguments.kubernetes)
         if isinstance(case, GeneratedCase):
             return sequences.run(case)
-        return run_stress_case(target, arguments.seed, arguments.kubernetes, has_old_baseline)
+        return run_stress_case(
+            target, arguments.seed, arguments.kubernetes, has_old_baseline, _checks_all_fields(arguments)
+        )
 
     results: list[CaseResult] = []
     for result in _progress(terminal(), cases, run_one, arguments.jobs if target.managed else 1):
@@ -144,6 +165,10 @@ def _run_all(
 
 def _has_old_baseline(arguments: argparse.Namespace) -> bool:
     return bool(arguments.baseline) and NEW_KUBERNETES not in arguments.baseline and not arguments.write_baseline
+
+
+def _checks_all_fields(arguments: argparse.Namespace) -> bool:
+    return bool(arguments.write_baseline) or ALL_FIELDS in arguments.baseline or not has_differences(arguments.baseline)
 
 
 def _is_unrecorded(case: Case) -> bool:
@@ -186,12 +211,13 @@ def _cases(arguments: argparse.Namespace, more: Sequence[Case] = ()) -> list[Cas
     return cases
 
 
-def _target(arguments: argparse.Namespace) -> tuple[Target, str]:
+def _target(arguments: argparse.Namespace) -> tuple[Target, str, dict[str, str]]:
+    """Return the server, its version, and the violations of its untouched store."""
     if arguments.server:
         target = ManagedTarget(arguments.server, arguments.server)
         with temporary_server(target) as channel:
             _detect_kubernetes_only(arguments, channel)
-            return target, probe(channel).version
+            return target, probe(channel).version, initial_violations(channel)
     url = arguments.endpoint
     (remote,) = remote_targets([url], arguments)
     version = remote.check(arguments.allow_dirty).version
@@ -202,7 +228,9 @@ def _target(arguments: argparse.Namespace) -> tuple[Target, str]:
             f"{url} reports version {version}, but the test cases were recorded from etcd 3.7.1. Pass --any-release to "
             "test this server anyway, or --own-release for etcd 3.5 and 3.6"
         )
-    return remote, version
+    assert remote.external is not None
+    with connect(remote.address, remote.external.preflight.credentials) as channel:
+        return remote, version, initial_violations(channel)
 
 
 def _detect_kubernetes_only(arguments: argparse.Namespace, channel: grpc.Channel) -> None:

@@ -24,6 +24,7 @@ NEEDS_NEW_SERVER = "the case requires a newly started server"
 NEEDS_MANAGED_SERVER = "the case requires a server that this tool starts itself (see --server)"
 NEEDS_REFERENCE = "the expected responses come from a pyetcd server, which needs the rocksdict package"
 OLD_BASELINE = "the baseline is older than this test (to update it, pass --baseline and --write-baseline)"
+INVALID_START = "the first write would hide the invalid revision of the empty store (to run the tests, use --server)"
 NEEDS_FLAGS = "the case must pass etcd's flags to the server, so it requires a --server command without placeholders"
 
 IDENTIFIERS = {
@@ -46,6 +47,7 @@ IDENTIFIERS = {
     NEEDS_MANAGED_SERVER: "it needs a server started by this tool",
     NEEDS_REFERENCE: "it needs a reference server",
     OLD_BASELINE: "it is newer than the baseline",
+    INVALID_START: "the store has an invalid revision",
     NEEDS_FLAGS: "it needs a server that takes etcd's flags",
 }
 """The text that identifies each reason in the JSON report. Programs match these texts, so never reword them."""

@@ -37,6 +37,7 @@ WRONG_PREVIOUS = Rule("prev_kv", "previous value", "an earlier state of the key"
 NO_RECIPIENT = Rule("filtered", "recipient", "an active watcher", "an unknown or canceled watcher")
 EXTRA_CREATION = Rule("filtered", "creation", "one new watcher for each request", "a repeated create response")
 OTHER_CLUSTER = Rule("filtered", "cluster", "the cluster ID of the create response", "another ID")
+MALFORMED = Rule("well_formed", "fields", "only the fields of this kind of response", "another field")
 
 Violation = tuple[Rule, str]
 
@@ -123,6 +124,11 @@ class WatchStreamChecker:
         """The highest header revision that ``check_store_revision`` has not checked yet."""
         return max(self._highest.values())
 
+    @property
+    def unanswered(self) -> int:
+        """The number of create requests without a response."""
+        return len(self._requested)
+
     def check_store_revision(self, current: int) -> None:
         """Compare the responses so far with a revision of the store that was read after they arrived."""
         for rule, revision in self._highest.items():
@@ -149,6 +155,24 @@ class WatchStreamChecker:
             yield from self._notification(response, watcher)
         if watcher and response.canceled and not response.created and watcher.cancel_reason is None:
             watcher.cancel_reason = response.cancel_reason
+        if (response.created or response.events) and not response.canceled:
+            yield from ((MALFORMED, f"a response had {each}") for each in self._wrong_fields(response, watcher))
+
+    def _wrong_fields(self, response: WatchResponse, watcher: TrackedWatcher | None) -> Iterator[str]:
+        if not response.HasField("header"):
+            yield "no header"
+        if response.compact_revision or (response.cancel_reason and not self._kubernetes):
+            yield "a compact revision or a cancel reason without a cancellation"
+        if response.fragment and not (watcher and watcher.options.fragment):
+            yield "the fragment flag, which the watcher had not requested"
+        for event in response.events:
+            pair = event.kv
+            if event.type != event.PUT:
+                unread = pair.create_revision or pair.version
+                if event.type != event.DELETE or pair.value or pair.lease or (unread and not self._kubernetes):
+                    yield f"a delete event with more than a key at revision {pair.mod_revision}"
+            if event.prev_kv.mod_revision and not event.prev_kv.key and watcher and watcher.options.prev_kv:
+                yield f"a prev_kv without a key at revision {pair.mod_revision}"
 
     def _creation(self, response: WatchResponse) -> Iterator[Violation]:
         is_taken = (other := self.by_id.get(response.watch_id)) and other.cancel_reason is None

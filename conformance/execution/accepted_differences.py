@@ -24,6 +24,8 @@ FULL_PROFILE, KUBERNETES_PROFILE = (Entry("(run)", "profile", name) for name in 
 """The entries with which a baseline records the profile of the run that wrote it."""
 NEW_KUBERNETES = Entry("(run)", "kubernetes", NEW_VERSION)
 """A baseline without this entry was written without the tests for that version."""
+ALL_FIELDS = Entry("(run)", "concurrent", "all fields")
+"""A baseline with differences but without this entry is older than the stress test's guarantee ``well_formed``."""
 _FIXED_REVISION = "grpc/number_overflow: KV.Range raw 0a016212016118ffffffffffffffffff4220d80d3801 #1"
 _ON_A_USED_SERVER = (
     Entry(_FIXED_REVISION, "status", "OutOfRange 'etcdserver: mvcc: required revision has been compacted'"),
@@ -36,6 +38,10 @@ _ON_A_USED_SERVER = (
 def is_old_baseline(entries: Collection[Entry]) -> bool:
     """Return whether a baseline was written when ``run`` had only the recorded cases."""
     return bool(entries) and not any(each.where.startswith(("(run)", "generated/", "concurrent/")) for each in entries)
+
+
+def has_differences(entries: Collection[Entry]) -> bool:
+    return any(each.where != "(run)" for each in entries)
 
 
 def requires_full_profile(entries: Collection[Entry]) -> bool:

@@ -10,6 +10,7 @@ from pyetcd.pb.rpc_pb2 import RangeStreamResponse, TxnResponse, WatchResponse
 
 from ..case_format.case import StepKind
 from ..case_format.compare import Difference, field_differences
+from ..response_checker import conflicting_chunks
 from .step_runner import StepResult
 
 COMPACTOR_KEY = "compact_rev_key"
@@ -27,7 +28,7 @@ def compare_as_kubernetes(result: StepResult, watch_ids: set[int]) -> None:
     with suppress(DecodeError):  # A malformed response is already a difference.
         if result.method == "KV.RangeStream":
             found.differences = _range_stream_differences(result)
-        found.differences = [each for each in found.differences if _is_read(each, result)]
+        found.differences = [each for each in found.differences if is_read(each, result)]
         if result.method == "Watch.Watch":
             found.differences += _misrouted_responses(result, watch_ids)
 
@@ -54,7 +55,8 @@ def _range_stream_differences(result: StepResult) -> list[Difference]:
         for outcome in (result.step.outcome, result.comparison.normalized)
     )
     status = [each for each in result.comparison.differences if each.path == "status"]
-    return status or field_differences(expected, actual)
+    chunks = [RangeStreamResponse.FromString(each.body or b"") for each in result.comparison.normalized.responses]
+    return status or field_differences(expected, actual) + conflicting_chunks([each.range_response for each in chunks])
 
 
 def _misrouted_responses(result: StepResult, created: set[int]) -> list[Difference]:
@@ -70,7 +72,7 @@ def _misrouted_responses(result: StepResult, created: set[int]) -> list[Differen
     return found
 
 
-def _is_read(difference: Difference, result: StepResult) -> bool:
+def is_read(difference: Difference, result: StepResult) -> bool:
     where = difference.path
     if COMPACTOR_KEY in result.step.request:  # the winning compactor ignores the response to its put
         return not (UNREAD_BY_COMPACTOR.search(where) or (where == "responses" and _succeeded(result)))

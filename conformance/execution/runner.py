@@ -19,6 +19,7 @@ from ..targets.target import ManagedTarget, RemoteTarget, Target
 from ..terminal import pluralize
 from ..wire.client import describe_error
 from ..wire.probe_endpoint import ServerInUse
+from .kept_history import check_kept_history
 from .kubernetes_requests_only import compare_as_kubernetes
 from .stall_detection import StallDetector
 from .step_runner import StepResult, StepRunner
@@ -140,6 +141,9 @@ def _run_steps(
             if kubernetes:
                 compare_as_kubernetes(step_result, watch_ids[step.name])
             runner.add_watch_violations(step_result)
+            runner.add_fill_violations(step_result)
+            if kubernetes:
+                check_kept_history(step_result, result.steps, runner)
             if review is not None and not review(step_result):
                 result.ended_early = True
                 break

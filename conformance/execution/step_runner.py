@@ -7,6 +7,7 @@ import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from itertools import islice
 from typing import cast
 
 import grpc
@@ -25,6 +26,7 @@ from ..wire.client import MAX_RECORDED_BYTES, Call, call_unary, close_channel, c
 from ..wire.http_requests import fetch
 from ..wire.pending_watch_responses import join_events, next_response, read_events, settle
 from ..wire.snapshot_rpc import describe_snapshot
+from .repeated_writes import fill_differences
 from .watchers import Watchers, watch_responses
 
 CALL_SECONDS = 20.0
@@ -42,6 +44,8 @@ class StepResult:
     actual: Outcome
     comparison: Comparison | None = None
     watcher: TrackedWatcher | None = None  # for a difference on a watch stream
+    has_ended_watcher: bool = False  # the server had canceled that watcher by the end of this step
+    has_true_history: bool = False  # the server returned correct data where etcd reports a compaction
 
 
 class StepRunner:
@@ -70,6 +74,8 @@ class StepRunner:
         self._skips_periodic, self._kubernetes = skips_periodic, kubernetes
         self._watchers: dict[str, Watchers] = {}  # by the name of the stream
         self._written_revision = 0
+        self._latest_request = b""
+        self._filled: list[tuple[bytes, bytes]] = []  # the requests and responses of the latest fill step
         self.mapping: IdMapping = replace(session.mapping, variables={})
         self._channels: dict[str, grpc.Channel] = {}
         self._calls: dict[str, tuple[Call, Rpc]] = {}
@@ -137,6 +143,22 @@ class StepRunner:
         result.comparison.differences += watchers.differences(differs_already=not result.comparison.same)
         _name_watcher(result, watchers)
 
+    def add_fill_violations(self, result: StepResult) -> None:
+        """Add the first wrong field in the responses of a fill step whose last response is correct."""
+        found, is_fill = result.comparison, result.step.kind is StepKind.FILL
+        if is_fill and result.method in ("KV.Put", "KV.Txn") and found and found.same:
+            rpc = rpc_for(result.method)
+            calls = [(rpc.request.FromString(sent), rpc.response.FromString(body)) for sent, body in self._filled]
+            found.differences += islice(fill_differences(calls), 1)
+
+    def watch_violations(self, step: Step) -> list[Difference]:
+        """Return what the checker of the step's stream has found in the latest step."""
+        return watchers.differences(differs_already=False) if (watchers := self._watchers.get(step.name)) else []
+
+    def read_more_events(self, step: Step, first: bytes, count: int) -> list[bytes]:
+        """Complete the watch response ``first`` from the step's stream, until it has ``count`` events."""
+        return join_events(self._calls[step.name][0], first, count, EXPECT_SECONDS)
+
     def _note_revision(self, step: Step, outcome: Outcome) -> None:
         if step.method in WRITES and outcome.responses:
             with suppress(DecodeError):  # This message has only the header, with which every response begins.
@@ -164,7 +186,7 @@ class StepRunner:
 
     def _call(self, step: Step) -> Outcome:
         rpc = rpc_for(step.method)
-        body = self._request(step.request, rpc)
+        body = self._latest_request = self._request(step.request, rpc)
         metadata, timeout, gzip = self._options(step)
         if rpc.unary:
             bodies, status = call_unary(self._channel(step.client), rpc, body, metadata, timeout or CALL_SECONDS, gzip)
@@ -174,9 +196,10 @@ class StepRunner:
         return self._drain(call)
 
     def _fill(self, step: Step) -> Outcome:
-        outcome = Outcome()
+        outcome, self._filled = Outcome(), []
         for one in step.expand():
             outcome = self._call(one)
+            self._filled += [(self._latest_request, each.body or b"") for each in outcome.responses]
             if outcome.status is not None and outcome.status.code != "OK":
                 break
         return outcome
@@ -351,6 +374,7 @@ def _name_watcher(result: StepResult, watchers: Watchers) -> None:
     for first in result.comparison.differences[:1]:
         index = re.match(r"\[(\d+)\]", first.path)
         result.watcher = watchers.subject_of(result.actual, int(index[1]) if index else 0)
+        result.has_ended_watcher = result.watcher is not None and result.watcher.cancel_reason is not None
 
 
 def shorten(response: ResponseMessage) -> ResponseMessage:

@@ -11,7 +11,14 @@ from random import Random
 import grpc
 from pyetcd.launch.program import NotReady
 
-from ..stress.command import ERROR_FREE, Run, exercised_guarantees, store_violations, watch_violations
+from ..stress.command import (
+    ERROR_FREE,
+    Run,
+    check_stream_revisions,
+    exercised_guarantees,
+    response_violations,
+    store_violations,
+)
 from ..stress.history import Operation
 from ..stress.workload import WorkloadConfig
 from ..terminal import pluralize
@@ -147,5 +154,6 @@ class Round:
     def _check_watches(self, workload: Workload, run: Run) -> list[BrokenGuarantee]:
         run = replace(run, watches=workload.collect_watches())
         self.checked |= exercised_guarantees(run)
-        verdicts = watch_violations(run)
+        check_stream_revisions(run, run.last, lambda: self._cluster.wait_for(self._cluster.nodes[0]))
+        verdicts = response_violations(run)
         return [BrokenGuarantee(guarantee, messages[0]) for guarantee, messages in verdicts.items()]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+from ..response_checker import WELL_FORMED
 from ..stress.command import ERROR_FREE
 
 DURABLE, CONSISTENT, LINEARIZABLE, RELIABLE, STARTS = "durable", "consistent", "linearizable", "reliable", "starts"
@@ -23,6 +24,7 @@ DESCRIPTIONS = {
     "log": "the version, create revision and previous value in each event match the earlier events",
     STARTS: "a member recovers from each fault and never exits unexpectedly",
     ERROR_FREE: "no request fails without a fault, except for timeouts and overload",
+    WELL_FORMED: "the fields of a response agree with its request and with each other",
     "ordered": "a watch delivers events in revision order",
     "unique": "a watch delivers no event twice",
     "atomic": "a watch delivers all events of a revision in one response",

@@ -10,11 +10,13 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from random import Random
 
+from ..case_format.compare import Difference
+from ..response_checker import ResponseChecker
 from ..stress.command import Run, default_watchers
 from ..stress.history import Operation, WatchHistory
 from ..stress.kubernetes_workload import KubernetesClient, kubernetes_watchers
 from ..stress.watch_checker import RevisionLog
-from ..stress.workload import READ_SECONDS, Client, FailoverClient, Watcher, WorkloadConfig, read_changes
+from ..stress.workload import READ_SECONDS, Client, FailoverClient, Watcher, WorkloadConfig, log_reader, read_changes
 from .background_load import BackgroundLoad
 from .guarantees import RELIABLE, Violated
 from .leases.workload import LeaseWorkload
@@ -46,6 +48,11 @@ class Workload:
         self._cluster, self.load, self.compacted = cluster, load, 0
         self._start = self._saved_revision = cluster.wait_for(cluster.nodes[0])
         self._log: RevisionLog = {}
+        self._reader, self._checker = log_reader(load), ResponseChecker(load.kubernetes)
+        for node in cluster.nodes:
+            node.checker = self._checker
+        if self._start < 1:
+            self._checker.report("RangeResponse", Difference("header.revision", "at least 1", str(self._start)))
         self._suspended, self._stop, self._end, self._last = (
             threading.Event(),
             threading.Event(),
@@ -62,7 +69,7 @@ class Workload:
         self.leases = LeaseWorkload(cluster, load.seed, load.prefix)
 
     def _failover_client(self, first: int = 0) -> FailoverClient:
-        return FailoverClient([node.endpoint for node in self._cluster.nodes], first=first)
+        return FailoverClient([node.endpoint for node in self._cluster.nodes], first=first, checker=self._checker)
 
     def begin(self, load_target: Node | None) -> None:
         load, start = self.load, self._start + 1
@@ -170,7 +177,7 @@ class Workload:
             Violated: If no watch delivers the revision within READ_SECONDS, although all members serve reads.
             NotReady: If no watch delivers the revision, and a member has exited or stays unresponsive.
         """
-        log, reached = read_changes(self._failover_client(), self.load, self._saved_revision + 1, last)
+        log, reached = read_changes(self._failover_client(), self.load, self._saved_revision + 1, last, self._reader)
         if reached < last:
             self._cluster.wait_for_all()
             raise Violated(RELIABLE, f"revision {last} did not arrive on any watch within {READ_SECONDS:.0f} s")
@@ -194,7 +201,17 @@ class Workload:
             Violated: If the cluster serves requests, but no watch delivers the newest revision within READ_SECONDS.
         """
         self._last[0] = self.save_history()
-        return Run(self._start, self.history, [], self._log, self._last[0], self.compacted, self.load.kubernetes)
+        return Run(
+            self._start,
+            self.history,
+            [],
+            self._log,
+            self._last[0],
+            self.compacted,
+            self.load.kubernetes,
+            reader=self._reader,
+            checker=self._checker,
+        )
 
     def collect_watches(self) -> list[WatchHistory]:
         """Wait until the watchers have received all events, and return what each watcher received.

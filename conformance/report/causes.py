@@ -6,17 +6,18 @@ import re
 from collections import defaultdict
 
 from ..case_format.compare import Difference, normalize_spaces
-from ..case_format.requests import WRITES
+from ..case_format.requests import WRITES, decode_request
+from ..execution.kept_history import WRONG_DATA
 from ..execution.runner import CaseResult
 from ..execution.step_runner import StepResult
 from ..execution.watchers import watch_responses
-from ..kubernetes_versions import NEW_VERSION
+from ..kubernetes_versions import NEW_VERSION, is_new_transaction
 from ..terminal import pluralize
 from ..watch_stream_checker import TrackedWatcher
 
 INDEX = re.compile(r"^\[\d+\]\.|\[\d+\]")
 MAX_REQUEST_LENGTH = 300
-TELLING_FIELDS = ("status", "canceled", "compact_revision", "succeeded", "messages", "events", "kvs")
+TELLING_FIELDS = (WRONG_DATA, "status", "canceled", "compact_revision", "succeeded", "messages", "events", "kvs")
 """The fields whose differences explain those of other fields, beginning with the most telling field."""
 Failures = list[tuple[CaseResult, StepResult]]
 
@@ -43,7 +44,20 @@ def by_cause(results: list[CaseResult]) -> dict[str, Failures]:
 
 
 def affects_only_new_kubernetes(failures: Failures) -> bool:
-    return all(result.case.kubernetes_since for result, _ in failures)
+    return all(needs_new_kubernetes(result, step) for result, step in failures)
+
+
+def needs_new_kubernetes(result: CaseResult, failed: StepResult) -> bool:
+    """Return whether only the new version sends the failed request, or an earlier write that got a wrong response."""
+    if not result.case.kubernetes_since:
+        return False
+    if failed.watcher and not failed.watcher.options.prev_kv:
+        return True
+    return any(
+        each.step.line <= failed.step.line and is_new_transaction(decode_request(each.step)[1])
+        for each in result.compared_steps
+        if each.comparison and not each.comparison.same
+    )
 
 
 def describe_cause(cause: str, failures: Failures) -> str:
@@ -68,7 +82,7 @@ def _main_difference(step: StepResult) -> Difference:
 
 def _cancellation(step: StepResult) -> str:
     """Describe a cancellation that only one of the two servers sent, or return an empty string."""
-    if step.actual.status or not step.step.outcome:
+    if step.actual.status or not step.step.outcome or _main_difference(step).path == WRONG_DATA:
         return ""
     expected, actual = (
         [each for each in watch_responses(outcome) if each.canceled] for outcome in (step.step.outcome, step.actual)
@@ -84,6 +98,8 @@ def _cancellation(step: StepResult) -> str:
 def _cause(step: StepResult) -> str:
     field = INDEX.sub("", _main_difference(step).path)
     code = step.actual.status.code if step.actual.status else "OK"
+    if field == WRONG_DATA:
+        return f"{step.method} returned wrong {WRONG_DATA}"
     if field == "status" and code == "Unimplemented":
         return f"{step.method} is not implemented"
     if field == "status":  # Many RPCs share an error.

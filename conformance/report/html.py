@@ -23,6 +23,7 @@ def write_html(report: Report) -> str:
     parts = [
         f"<p>{escape(report.summary())}. The responses were compared with those of etcd 3.7.1, {how}.</p>",
         *(f"<p>{escape(text)}</p>" for text in (report.verdict(), *map(describe_fixed, report.fixed))),
+        _section("Result for each version", ("Kubernetes", "Worst effect"), list(report.kubernetes_verdicts().items())),
         _section("Effects on Kubernetes", ("Case", "Effect", "Command to reproduce"), report.kubernetes_effects()),
         _section("Violated guarantees", ("Guarantee", "Observation"), list(report.violations.items())),
         *(_reproduction(result) for result in report.results if result.reproduction),

@@ -23,6 +23,7 @@ def write_json(report: Report) -> str:
         "equal": sum(1 for step in steps if step.comparison and step.comparison.same),
         "declared": dict(report.allowed_counts()),
         "verdict": report.verdict(),
+        "kubernetes_versions": report.kubernetes_verdicts(),
         "accepted": report.accepted,
         "accepted_differences": [entry._asdict() for entry in report.accepted_entries],
         "profile": "kubernetes" if report.kubernetes else "full",

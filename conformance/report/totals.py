@@ -6,12 +6,26 @@ from collections import Counter
 from dataclasses import dataclass, field
 
 from ..baseline import Entry
+from ..execution.kept_history import expects_compaction
 from ..execution.runner import CaseResult
 from ..execution.step_runner import StepResult
-from ..kubernetes_versions import NEW_GUARANTEE_SUFFIX, NEW_VERSION, describe_coverage
+from ..initial_revision import START_CASE
+from ..kubernetes_versions import (
+    BASE_VERSION,
+    NEW_GUARANTEE_SUFFIX,
+    NEW_VERSION,
+    Effect,
+    Finding,
+    describe_coverage,
+    version_verdicts,
+    worst,
+)
 from ..skip_reasons import MAY_BE_PROXY, NOT_USED_BY_KUBERNETES
 from ..terminal import pluralize
 from .causes import affects_only_new_kubernetes, by_cause
+from .kubernetes_findings import findings
+
+COMPACTION_CASE = "kubernetes/compacted"
 
 
 @dataclass
@@ -29,6 +43,9 @@ class Report:
     accepted_entries: list[Entry] = field(default_factory=list)
     fixed: list[Entry] = field(default_factory=list)
     has_old_baseline: bool = False  # the baseline is older than the tests for Kubernetes 1.38
+    checks_all_fields: bool = True  # false if the baseline is older than the guarantee well_formed
+    may_be_proxy: bool = False
+    findings_before_baseline: list[Finding] = field(default_factory=list)
 
     def kubernetes_effects(self) -> list[tuple[str, str, str]]:
         """Return ``(name, effect on Kubernetes, command to rerun the case)`` for the failed cases.
@@ -39,14 +56,18 @@ class Report:
         for result in self.results if self.kubernetes else ():
             case, causes = result.case, [each for each in by_cause([result]) if each not in shown]
             shown.update(causes)
-            effect = case.kubernetes_effect
+            effect, found = case.kubernetes_effect, findings(result)
+            is_new, main = all(each.is_new for each in found), worst(found)
+            is_other = main and main.effect in (Effect.KEPT_HISTORY, Effect.WRONG_HISTORY)
+            if main and (is_other or not effect or (case.kubernetes_since and not is_new)):
+                effect = f"{main.effect.value[0].upper()}{main.effect.value[1:]}."
             if case.name.startswith("generated/") and not result.error:
-                subject = f"Kubernetes {case.kubernetes_since}" if case.kubernetes_since else "The API server"
+                subject = f"Kubernetes {case.kubernetes_since}" if is_new else "The API server"
                 effect = f"{subject} can meet these differences: {'; '.join(causes)}." if causes else ""
             if result.violations and all(name.endswith(NEW_GUARANTEE_SUFFIX) for name in result.violations):
                 effect += f" This affects only Kubernetes {NEW_VERSION}."
             if effect and not result.same:
-                effects.append((case.name, effect, f"{self.command} --only {case.name}"))
+                effects.append((case.name, effect, self.command + f" --only {case.name}" * (case is not START_CASE)))
         return effects
 
     @property
@@ -85,9 +106,33 @@ class Report:
     def _kubernetes_coverage(self, failures: int) -> str:
         new_failures = sum(map(affects_only_new_kubernetes, by_cause(self.results).values()))
         new_failures += sum(name.endswith(NEW_GUARANTEE_SUFFIX) for name in self.violations)
-        new_failures += bool(self.errored) and all(result.case.kubernetes_since for result in self.errored)
+        new_failures += bool(self.errored) and all(each.is_new for result in self.errored for each in findings(result))
+        return describe_coverage(self._tested_versions(), failures, new_failures, self._compaction_advice())
+
+    def _tested_versions(self) -> list[str]:
         has_base = any(not result.case.kubernetes_since for result in self.ran)
-        return describe_coverage(has_base, self.covers_new_kubernetes, failures, new_failures)
+        return [BASE_VERSION] * has_base + [NEW_VERSION] * self.covers_new_kubernetes
+
+    def _compaction_advice(self) -> str:
+        """Say how to test a read and a watch at a compacted revision, or return "" if the run has tested both."""
+        tested = {each.method for each in self.compared_steps if expects_compaction(each.step, each.method)}
+        if tested >= {"KV.Range", "Watch.Watch"}:
+            return ""
+        is_selected = any(result.case.name == COMPACTION_CASE for result in self.results)
+        steps = ["pass --dedicated-cluster if nobody else uses the cluster"] * self.may_be_proxy
+        steps += [f"select the case with --only {COMPACTION_CASE}"] * (not is_selected)
+        return ", and ".join(steps) or f"fix the failure that has stopped {COMPACTION_CASE}"
+
+    @property
+    def findings(self) -> list[Finding]:
+        return [each for result in self.results for each in findings(result)] if self.kubernetes else []
+
+    def kubernetes_verdicts(self) -> dict[str, str]:
+        """Return the worst effect on each version, if the run has used the Kubernetes profile."""
+        if not self.kubernetes:
+            return {}
+        has_compaction = not self._compaction_advice()
+        return version_verdicts(self.findings, self._tested_versions(), has_compaction, self.findings_before_baseline)
 
     def allowed_counts(self) -> Counter[str]:
         """Return how often each field differed from etcd in a way that conformance/declared.toml allows."""
@@ -132,7 +177,9 @@ class Report:
             pluralize(steps, "skipped step"): steps,
             f"the rest of {pluralize(unfinished, 'unfinished case')}": unfinished,
             pluralize(self.unselected, "unselected case"): self.unselected,
-            "concurrent clients": not self.is_checked,
+            "concurrent clients": "linearizable" not in self.is_checked,
+            "counts, streamed lists and leases under load (update the baseline)": not self.checks_all_fields
+            and bool(self.is_checked),
             "slow readers and decreasing progress under load (update the baseline)": self.has_old_baseline
             and bool(self.is_checked),
             **{f"the guarantee {name}": not state for name, state in self.is_checked.items()},

@@ -20,8 +20,13 @@ EFFECT = "Concurrent requests fail or overwrite each other, or the watch cache m
 STRESS_CASE = Case(Path(NAME), NAME, "Concurrent clients and watchers", {"kubernetes": EFFECT}, [], [])
 
 
-def run_stress_case(target: Target, seed: int, kubernetes: bool, has_old_baseline: bool = False) -> CaseResult:
-    start, load = time.monotonic(), WorkloadConfig(seed=seed, kubernetes=kubernetes)
+def run_stress_case(
+    target: Target, seed: int, kubernetes: bool, has_old_baseline: bool = False, checks_all_fields: bool = True
+) -> CaseResult:
+    start, load = (
+        time.monotonic(),
+        WorkloadConfig(seed=seed, kubernetes=kubernetes, checks_all_fields=checks_all_fields),
+    )
     try:
         with closing(target.session(STRESS_CASE)) as session:
             run, violations = check_concurrency(session, [session.address], load, SECONDS, has_old_baseline)

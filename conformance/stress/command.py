@@ -9,6 +9,7 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from contextlib import closing
 from dataclasses import dataclass, field, replace
+from functools import partial
 from math import ceil
 from pathlib import Path
 
@@ -17,33 +18,54 @@ from pyetcd.pb import rpc_pb2
 from rich.console import Console
 
 from ..case_format.case import Case
+from ..case_format.compare import Difference
 from ..case_format.requests import compare_and_swap_txn
-from ..kubernetes_versions import NEW_GUARANTEE_SUFFIX, describe_coverage
-from ..targets.target import ManagedTarget, Session, Target, created_by, remote_targets, restore_external_servers
+from ..initial_revision import FIRST_WRITE, INITIAL_REVISION, first_write_violations, initial_violations
+from ..kubernetes_versions import (
+    NEW_GUARANTEE_SUFFIX,
+    VERSIONS,
+    describe_coverage,
+    guarantee_finding,
+    version_lines,
+    version_verdicts,
+)
+from ..response_checker import WELL_FORMED, ResponseChecker
+from ..targets.target import (
+    ManagedTarget,
+    RemoteTarget,
+    Session,
+    Target,
+    created_by,
+    remote_targets,
+    restore_external_servers,
+)
 from ..terminal import pluralize, terminal
-from ..watch_stream_checker import STALE_PROGRESS
 from ..wire.client import Credentials, connect, describe_error
 from ..wire.probe_endpoint import ONLY_KUBERNETES, CannotTest, serves_only_kubernetes
+from .conflicts import find_false_conflict
 from .history import Operation, WatchHistory, transaction_keys
 from .ignored_versions import without_versions
 from .kubernetes_workload import KubernetesClient, WatchCacheClient, kubernetes_watchers
-from .linearizability import find_violation
+from .linearizability import locate_violation
 from .paging import PagingClient
 from .races import MAX_ROUNDS, ROUNDS_PER_SECOND, Races, WrongRaceResult
 from .stalled_reader import StalledReader
+from .version_evidence import confirm_version, merge_violations
 from .watch_checker import GUARANTEES, RevisionLog, check_watch, find_log_inconsistency
 from .workload import (
     CALL_SECONDS,
     LATE_EVENT_SECONDS,
+    Client,
     FailoverClient,
     TransactionClient,
     Watcher,
     WorkloadConfig,
+    log_reader,
     read_log,
 )
 
 ERROR_FREE, EXCLUSIVE = "error_free", "exclusive"
-CHECKS = ("linearizable", EXCLUSIVE, ERROR_FREE, *GUARANTEES)
+CHECKS = ("linearizable", EXCLUSIVE, ERROR_FREE, WELL_FORMED, *GUARANTEES)
 NEW_VERSION_SHARE = 0.2  # of the duration, in the Kubernetes profile
 
 
@@ -59,6 +81,9 @@ class Run:
     compacted: int = 0  # the revision of the latest compaction
     kubernetes: bool = False  # ignore key versions, which the Kubernetes API server does not read
     errors: Counter[str] = field(default_factory=Counter)  # the failed requests, by description
+    new_errors: Counter[str] = field(default_factory=Counter)  # those of requests that only Kubernetes 1.38 sends
+    reader: WatchHistory | None = None  # the streams that have read ``log``
+    checker: ResponseChecker | None = None
     races: int = 0  # the number of completed rounds of conflicting requests
     new_guarantees: set[str] = field(default_factory=set)  # those that the requests of Kubernetes 1.38 exercised
 
@@ -70,17 +95,27 @@ def stress(arguments: argparse.Namespace) -> int:
     """
     target, addresses = _target(arguments)
     load = WorkloadConfig(arguments.clients, arguments.keys, arguments.seed, arguments.pause)
+    if isinstance(target, RemoteTarget) and target.external:
+        with connect(target.address, target.external.preflight.credentials) as channel:
+            if wrong := initial_violations(channel):  # A write would hide this fault from the next run.
+                print_results(terminal(), Run(0, kubernetes=arguments.kubernetes), _listed(wrong))
+                return 1
     with (
         restore_external_servers(target),
         closing(target.session(Case(Path("stress"), "stress", "", {}, [], []))) as session,
     ):
         with connect(session.address, session.credentials) as channel:
             is_limited = not arguments.full and serves_only_kubernetes(channel)
+            wrong = first_write_violations(target) | initial_violations(channel)
         load = replace(load, kubernetes=arguments.kubernetes or is_limited)
         if load.kubernetes and not arguments.kubernetes:
             terminal().print(ONLY_KUBERNETES)
         run, violations = check_concurrency(session, addresses or [session.address], load, arguments.seconds)
-    return 0 if print_results(terminal(), run, violations) else 1
+    return 0 if print_results(terminal(), run, _listed(wrong) | violations) else 1
+
+
+def _listed(violations: dict[str, str]) -> dict[str, list[str]]:
+    return {name: [text] for name, text in violations.items()}
 
 
 def check_concurrency(
@@ -88,24 +123,32 @@ def check_concurrency(
 ) -> tuple[Run, dict[str, list[str]]]:
     """Run the stress test, and return the violations.
 
-    The Kubernetes profile ends with the requests of 1.38, whose violations get their own names. ``has_old_baseline``
-    leaves out those requests, the slow readers and the check for decreasing progress, so that the baseline stays valid.
+    The Kubernetes profile adds the requests of 1.38 at the end. ``has_old_baseline`` leaves out those requests, the
+    slow readers and the check for decreasing progress, so that the baseline stays valid.
     """
     has_second_part = load.kubernetes and not has_old_baseline
     later = seconds * NEW_VERSION_SHARE * has_second_part
     first = replace(load, slow_readers=not has_old_baseline, allows_stale_progress=has_old_baseline)
     run, violations = _check_workload(session, addresses, first, seconds - later)
-    if has_second_part:
-        load = replace(load, uses_watch_cache=True, prefix=load.prefix[:-1] + b"-cached/")
-        if run.watches and not any(watch.complete for watch in run.watches):  # That violation is already reported.
-            load = replace(load, progress_timeout=LATE_EVENT_SECONDS)
-        second, found = _check_workload(session, addresses, load, later)
-        if texts := found.pop(STALE_PROGRESS.guarantee, None):  # This is often a rare race that affects all versions.
-            violations.setdefault(STALE_PROGRESS.guarantee, texts)
-        run.new_guarantees = {name + NEW_GUARANTEE_SUFFIX for name in exercised_guarantees(second) | set(found)}
-        if second.errors.keys() - run.errors.keys():
-            violations[ERROR_FREE + NEW_GUARANTEE_SUFFIX] = found[ERROR_FREE]
-        violations |= {name + NEW_GUARANTEE_SUFFIX: texts for name, texts in found.items() if name not in violations}
+    if not has_second_part:
+        return run, violations
+    if run.watches and not any(watch.complete for watch in run.watches):  # That violation is already reported.
+        load = replace(load, progress_timeout=LATE_EVENT_SECONDS)
+
+    def add_new_requests(suffix: bytes) -> dict[str, list[str]]:
+        mixed = replace(load, uses_watch_cache=True, prefix=load.prefix[:-1] + suffix)
+        part, found = _check_workload(session, addresses, mixed, later)
+        run.new_guarantees |= {name + NEW_GUARANTEE_SUFFIX for name in exercised_guarantees(part)}
+        run.errors += part.errors
+        run.new_errors += part.new_errors
+        return found
+
+    violations = merge_violations(violations, add_new_requests(b"-cached/"))
+    distinct = [ERROR_FREE + NEW_GUARANTEE_SUFFIX] * bool(run.new_errors.keys() - run.errors.keys())
+    violations = confirm_version(violations, partial(add_new_requests, b"-again/"), distinct)
+    run.new_guarantees |= {name for name in violations if name.endswith(NEW_GUARANTEE_SUFFIX)}
+    if ERROR_FREE + NEW_GUARANTEE_SUFFIX not in violations:
+        run.errors += run.new_errors
     return run, violations
 
 
@@ -115,29 +158,26 @@ def _check_workload(
     """Run the workload and the races, and return the violations. Without faults, any error is a violation."""
     created = created_by(session)
     created.keys.update(key for each in range(load.keys) for key in transaction_keys(load.prefix + b"%d" % each))
-    created.keys.add(load.marker_key)
+    created.keys.update([load.marker_key, *map(load.own_key, range(load.clients))])
     run, violations = Run(0, kubernetes=load.kubernetes), {}
-    stalled = None
+    stalled, checker = None, ResponseChecker(load.kubernetes)
+    members = partial(FailoverClient, addresses, session.credentials, checker=checker)
     try:
         if load.slow_readers:
-            start = current_revision(FailoverClient(addresses, session.credentials), load) + 1
-            stalled = StalledReader(FailoverClient(addresses, session.credentials, small_window=True), load, start)
-        with closing(PagingClient(load.clients, FailoverClient(addresses, session.credentials), load)) as pager:
-            run = run_workload(addresses, session.credentials, load, lambda: pager.run_for(seconds))
+            stalled = StalledReader(members(small_window=True), load, current_revision(members(), load) + 1)
+        with closing(PagingClient(load.clients, members(), load)) as pager:
+            run = run_workload(addresses, session.credentials, load, lambda: pager.run_for(seconds), checker)
         run.errors += pager.errors
-        violations = find_violations(run)
-        if pager.mismatch:
-            violations.setdefault("linearizable", []).append(pager.mismatch)
+        run.history += pager.history
         has_races = load.clients > 1 and not load.uses_watch_cache
-        with closing(Races(addresses, session.credentials, load, created)) as races:
+        with closing(Races(addresses, session.credentials, load, created, checker)) as races:
             for _ in range(min(MAX_ROUNDS, ceil(seconds * ROUNDS_PER_SECOND)) if has_races else 0):
                 races.run_round()
                 run.races += 1
-        if stalled and run.log:  # Without a log, watches do not work at all.
+        if stalled and run.log and run.reader:  # Without a log, watches do not work at all.
             created.keys.update(stalled.keys)
-            writer = FailoverClient(addresses, session.credentials)
-            for name, text in stalled.check(stalled.fill_backlog(writer, run.log, seconds)).items():
-                violations.setdefault(name, []).append(text)
+            log = stalled.fill_backlog(members(), run.log, seconds, run.reader)
+            violations = _listed(stalled.check(log, lambda: current_revision(members(), load)))
     except WrongRaceResult as wrong:
         violations[EXCLUSIVE] = [str(wrong)]
     except grpc.RpcError as error:
@@ -145,8 +185,15 @@ def _check_workload(
     finally:
         if stalled:
             stalled.close()
-    if run.errors:
-        violations[ERROR_FREE] = [f"{text} ({pluralize(count, 'time')})" for text, count in run.errors.most_common()]
+    violations = merge_violations(find_violations(run), violations)
+    if not load.checks_all_fields:
+        run.checker = None
+        violations = {name: texts for name, texts in violations.items() if not name.startswith(WELL_FORMED)}
+    elif run.reader:
+        run.errors.update(run.reader.errors)
+    for name, errors in ((ERROR_FREE, run.errors), (ERROR_FREE + NEW_GUARANTEE_SUFFIX, run.new_errors)):
+        if errors:
+            violations[name] = [f"{text} ({pluralize(count, 'time')})" for text, count in errors.most_common()]
     return run, violations
 
 
@@ -158,6 +205,7 @@ def exercised_guarantees(run: Run) -> set[str]:
         "linearizable": is_log_usable and any(operation.result for operation in run.history),
         "log": bool(run.log),
         ERROR_FREE: bool(run.history),
+        WELL_FORMED: bool(run.history and run.checker),
         EXCLUSIVE: run.races > 0,
         "atomic": any(len(run.log.get(event.revision, ())) > 1 for event in events),
         "resumable": bool(events) and any(watch.resumed for watch in run.watches),
@@ -189,20 +237,22 @@ def run_workload(
     credentials: Credentials | None,
     load: WorkloadConfig,
     during: Callable[[], None],
+    checker: ResponseChecker | None = None,
 ) -> Run:
     """Run clients and watchers against all members, and return their results with the store's revision history.
 
     Args:
         during: A callback that is called once the workload has started. The clients stop when the callback returns.
+        checker: The checker for all key-value responses, if the caller has clients of its own.
     """
+    checker = checker or ResponseChecker(load.kubernetes)
 
     def members(first: int = 0, small_window: bool = False) -> FailoverClient:
-        return FailoverClient(addresses, credentials, first, small_window)
+        return FailoverClient(addresses, credentials, first, small_window, checker)
 
-    run = Run(current_revision(members(), load), kubernetes=load.kubernetes)
-    kind = (WatchCacheClient if load.uses_watch_cache else KubernetesClient) if load.kubernetes else TransactionClient
+    run = Run(current_revision(members(), load), kubernetes=load.kubernetes, reader=log_reader(load), checker=checker)
     stop, end, last = threading.Event(), threading.Event(), [0]
-    callers = [kind(number, members(number), load) for number in range(load.clients)]
+    callers = [_client_class(load, number)(number, members(number), load) for number in range(load.clients)]
     run.watches = (kubernetes_watchers if load.kubernetes else default_watchers)(load, run.start + 1)
     for watch in run.watches:
         watch.allows_stale_progress = load.allows_stale_progress
@@ -236,7 +286,7 @@ def run_workload(
         for watcher in watchers:
             watcher.cancel()
         raise
-    run.log = read_log(members(), load, run.start + 1, mark)
+    run.log = read_log(members(), load, run.start + 1, mark, run.reader)
     for watcher in watchers:
         watcher.expect(run.log)
     end.set()
@@ -248,14 +298,29 @@ def run_workload(
             watch.compacted_ranges.clear()
     run.history = sorted((one for caller in callers for one in caller.history), key=lambda one: one.start)
     run.errors = sum((caller.errors for caller in callers), Counter[str]())
+    run.new_errors = sum((caller.new_errors for caller in callers), Counter[str]())
     # A server may disconnect a slow reader, which then resumes.
-    run.errors.update(error for watch in run.watches if watch is not slow for error in watch.errors)
+    for watch in run.watches:
+        (run.new_errors if watch.is_new else run.errors).update(watch.errors if watch is not slow else ())
     for watcher in watchers:
         watcher.cancel()
-    streams = [stream for watch in run.watches for stream in watch.streams if stream.highest_revision > mark]
-    for stream in streams:  # Clients in other namespaces also raise the revision.
-        stream.check_store_revision(current_revision(members(), load))
+    check_stream_revisions(run, mark, lambda: current_revision(members(), load))
     return run
+
+
+def check_stream_revisions(run: Run, known: int, read_revision: Callable[[], int]) -> None:
+    """Check that no watch response was ahead of the store, which has at least reached the revision ``known``."""
+    for stream in (stream for watch in filter(None, [*run.watches, run.reader]) for stream in watch.streams):
+        if (highest := stream.highest_revision) > known:  # Clients in other namespaces also raise the revision.
+            known = read_revision()
+            if highest > known:
+                stream.check_store_revision(known)
+
+
+def _client_class(load: WorkloadConfig, number: int) -> type[Client]:
+    if load.kubernetes:  # The older requests show whether a violation needs the new ones.
+        return WatchCacheClient if load.uses_watch_cache and number % 3 != 2 else KubernetesClient
+    return KubernetesClient if load.checks_all_fields and number % 4 == 3 else TransactionClient
 
 
 def default_watchers(load: WorkloadConfig, start: int) -> list[WatchHistory]:
@@ -291,35 +356,48 @@ def write_marker(connection: FailoverClient, load: WorkloadConfig, timeout: floa
         put = rpc_pb2.PutRequest(key=load.marker_key)
         if load.kubernetes:
             create = compare_and_swap_txn(put.key, 0, rpc_pb2.RequestOp(request_put=put))
-            return int(connection.call("KV/Txn", create, rpc_pb2.TxnResponse, timeout).header.revision)
+            response = connection.call("KV/Txn", create, rpc_pb2.TxnResponse, timeout)
+            if not response.succeeded:
+                connection.checker.report(f"creation of {put.key.decode()}", Difference("succeeded", "True", "False"))
+            return int(response.header.revision)
         return int(connection.call("KV/Put", put, rpc_pb2.PutResponse, timeout).header.revision)
 
 
 def find_violations(run: Run) -> dict[str, list[str]]:
     """Return the descriptions of all violations, keyed by the name of the violated guarantee.
 
-    The special name ``log`` means that the store's revision history contradicts itself.
+    The special name ``log`` means that the store's revision history contradicts itself. A name has the suffix of
+    Kubernetes 1.38 if the wrong response belongs to a request that only this version sends.
     """
-    return store_violations(run) | watch_violations(run)
+    return store_violations(run) | response_violations(run)
+
+
+def response_violations(run: Run) -> dict[str, list[str]]:
+    """Return the violations that leave the store usable: those of watches and of malformed responses."""
+    return merge_violations(watch_violations(run), run.checker.violations if run.checker else {})
 
 
 def store_violations(run: Run) -> dict[str, list[str]]:
     if impossible := find_log_inconsistency(run.log, {}, versions=not run.kubernetes):
         return {"log": [impossible]}
     history, log = without_versions(run.history, run.log) if run.kubernetes else (run.history, run.log)
-    message = find_violation(history, log)
-    return {"linearizable": [message]} if message else {}
+    message, suspects = locate_violation(history, log)
+    if not message and (suspects := [op for op in history if op.revision > run.last][:1]):
+        message = f"{suspects[0]}: a later read returned revision {run.last}"
+    message = message or find_false_conflict(history, log)
+    return {"linearizable" + NEW_GUARANTEE_SUFFIX * any(op.is_new for op in suspects): [message]} if message else {}
 
 
 def watch_violations(run: Run) -> dict[str, list[str]]:
     found: dict[str, list[str]] = {}
-    for watch in run.watches:
+    for watch in filter(None, [*run.watches, run.reader]):
+        suffix = NEW_GUARANTEE_SUFFIX * watch.is_new
         if not watch.complete and watch.start <= run.last:
-            found.setdefault("bookmarkable", []).append(
+            found.setdefault("bookmarkable" + suffix, []).append(
                 f"watcher {watch.name!r}: no progress notification reached revision {run.last}"
             )
         for name, message in check_watch(watch, run.log, run.last, run.compacted).items():
-            found.setdefault(name, []).append(f"watcher {watch.name!r}: {message}")
+            found.setdefault(name + suffix, []).append(f"watcher {watch.name!r}: {message}")
     return found
 
 
@@ -333,16 +411,21 @@ def print_results(console: Console, run: Run, violations: dict[str, list[str]]) 
     ]
     exercised = exercised_guarantees(run)
     new_failures = sorted(run.new_guarantees & set(violations))
-    for name in (*CHECKS, "log", *new_failures):
+    for name in (*CHECKS, "log", INITIAL_REVISION, FIRST_WRITE, *new_failures):
         state = "yes" if name in exercised else "not checked"
         messages = violations.get(name, [])
-        if name != "log" or messages:
+        if name in CHECKS or messages:
             lines.append(f"{name}: {'NO: ' + '; '.join(messages[:5]) if messages else state}")
     verdict = (
         f"FAIL: Violated guarantees: {', '.join(violations)}" if violations else "PASS: All checked guarantees held"
     )
     profile = "requests that Kubernetes does not use, " if run.kubernetes else ""
-    versions = f" {describe_coverage(True, True, len(violations), len(new_failures))}" if run.kubernetes else ""
+    versions = ""
+    if run.kubernetes:
+        findings = [guarantee_finding(name, name) for name in violations]
+        lines += version_lines(version_verdicts(findings, VERSIONS, has_compaction=False))
+        advice = "use `pyetcd conformance run --kubernetes`"
+        versions = f" {describe_coverage(VERSIONS, len(violations), len(new_failures), advice)}"
     lines.append(
         f"{verdict}.{versions} Not tested: {profile}lease expiry, compaction, authentication, fault injection."
     )

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from typing import NamedTuple, cast
 
 from ..watch_stream_checker import WatchStreamChecker
 
 NEVER = float("inf")
+CONFLICT = "conflict"
 
 
 def transaction_keys(key: bytes) -> tuple[bytes, bytes]:
@@ -26,14 +28,24 @@ class Pair:
     create: int
     mod: int
     version: int
+    lease: int = 0
 
     def __repr__(self) -> str:
-        return f"{format_bytes(self.value)} (revision {self.mod}, created at {self.create}, version {self.version})"
+        details = f"revision {self.mod}, created at {self.create}, version {self.version}"
+        return f"{format_bytes(self.value)} ({details}{f', lease {self.lease}' if self.lease else ''})"
+
+
+class Selection(NamedTuple):
+    """The part of the workload's keys that a list requests. ``limit`` is 0 for a count, and None for all keys."""
+
+    first_key: bytes = b""
+    limit: int | None = None
+    keys_only: bool = False
 
 
 @dataclass(frozen=True, slots=True)
 class Operation:
-    """One recorded client request and its result. ``kind`` is put, get, delete, cas, txn or list.
+    """One recorded client request and its result.
 
     A cas is a compare-and-swap. A txn writes ``value`` to two keys in one revision.
 
@@ -43,7 +55,9 @@ class Operation:
     - delete: (revision, deleted)
     - get: (revision, Pair or None)
     - cas: (revision, succeeded)
-    - list: (revision, a sorted tuple of (key, Pair))
+    - list: (revision, a sorted tuple of (key, Pair)), and also the count if the list has a ``selection``
+    - header: (revision,), from a response whose data is of an older revision
+    - conflict: (0,) for a failed comparison at an unknown revision, and also the Pair or None if the key was read
     """
 
     client: int
@@ -54,6 +68,20 @@ class Operation:
     value: bytes = b""
     expected: int = 0
     result: tuple[object, ...] | None = None
+    selection: Selection | None = None
+    is_conditional: bool = False  # a delete that requires the mod revision ``expected``
+    is_new: bool = False  # only Kubernetes 1.38 sends this request
+
+    @property
+    def revision(self) -> int:
+        return cast(int, self.result[0]) if self.result else 0
+
+    @property
+    def has_written(self) -> bool:
+        """Whether the operation is known to have changed the store, and thus to have created a revision."""
+        return self.result is not None and (
+            self.kind in ("put", "txn") or (self.kind in ("delete", "cas") and bool(self.result[1]))
+        )
 
     @property
     def keys(self) -> tuple[bytes, ...]:
@@ -61,6 +89,8 @@ class Operation:
 
     def __str__(self) -> str:
         what = "all keys" if self.kind == "list" else format_bytes(self.key)
+        if self.selection and self.selection.limit is not None:
+            what = "a page" if self.selection.limit else "the number of keys"
         response = f"response at revision {self.result[0]}" if self.result else "no response"
         result = f" with {self.result[1]}" if self.result and len(self.result) > 1 and self.kind != "list" else ""
         return f"client {self.client}'s {self.kind} of {what} ({response}{result})"
@@ -119,6 +149,11 @@ class WatchHistory:
     streams: list[WatchStreamChecker] = field(default_factory=list)
     kubernetes: bool = False  # accepts what the API server cannot notice, such as an unrequested prev_kv
     created_at: list[int] = field(default_factory=list)  # the number of responses at each creation on the server
+
+    @property
+    def is_new(self) -> bool:
+        """Whether only Kubernetes 1.38 creates such a watcher."""
+        return self.kubernetes and not self.prev_kv
 
     def matches(self, event: ObservedEvent) -> bool:
         inside = (

@@ -14,43 +14,57 @@ The module verifies two conditions:
 from __future__ import annotations
 
 from collections import defaultdict
+from dataclasses import replace
 from typing import Any
 
-from .history import NEVER, ObservedEvent, Operation, Pair, format_bytes
+from .history import CONFLICT, NEVER, ObservedEvent, Operation, Pair, Selection, format_bytes
 from .watch_checker import RevisionLog
 
 
 def find_violation(history: list[Operation], log: RevisionLog) -> str:
     """Describe the first operation that violates linearizability, or return an empty string."""
+    return locate_violation(history, log)[0]
+
+
+def locate_violation(history: list[Operation], log: RevisionLog) -> tuple[str, list[Operation]]:
+    """Return the description from ``find_violation``, and the operations whose responses can be the wrong ones."""
     by_revision, unknown_writes = _group_by_revision(history), _UnknownWrites(history)
     state: dict[bytes, Pair] = {}
     latest = Operation(0, -NEVER, NEVER, "get")
     for revision in sorted({*by_revision, *log}):
         at_revision = by_revision.get(revision, [])
+        if len(at_revision) > 1 and at_revision[1].has_written:
+            return f"{at_revision[0]} and {at_revision[1]} both created that revision", at_revision[:2]
         for event in log.get(revision, ()):
-            if not any(_created_revision(op) and event.key in op.keys for op in at_revision):
+            if not any(op.has_written and event.key in op.keys for op in at_revision):
                 writer = unknown_writes.pop_match(event)
                 if writer is None:
-                    return f"{event} matches no client request"
+                    senders = [op for op in history if event.pair and op.value == event.pair.value]
+                    return f"{event} matches no client request", senders
+                if writer.kind == "cas" and writer.expected != (old.mod if (old := state.get(event.key)) else 0):
+                    return f"{writer} was applied although its comparison was false", [writer]
                 at_revision = [writer, *at_revision]
         before, state = state, _apply_events(state, log.get(revision, ()))
         for op in at_revision:
             if op.end < latest.start:
-                return f"{op} finished before {latest} began, but their revisions are in the opposite order"
+                return f"{op} finished before {latest} began, but their revisions are in the opposite order", [
+                    op,
+                    latest,
+                ]
             if op.result is not None and (wrong := _describe_mismatch(op, before, state)):
-                return f"{op}: {wrong}"
+                return f"{op}: {wrong}", [op]
             latest = max(latest, op, key=lambda operation: operation.start)
-    return ""
+    return "", []
 
 
 def _group_by_revision(history: list[Operation]) -> dict[int, list[Operation]]:
     """Group the operations by the revision that they observed. The operation that created a revision comes first."""
     by_revision: dict[int, list[Operation]] = defaultdict(list)
     for op in history:
-        if op.result is not None:
-            by_revision[op.result[0]].append(op)  # type: ignore[index]
+        if op.result is not None and op.kind != CONFLICT:
+            by_revision[op.revision].append(op)
     for at_revision in by_revision.values():
-        at_revision.sort(key=lambda op: (not _created_revision(op), op.start))
+        at_revision.sort(key=lambda op: (not op.has_written, op.start))
     return by_revision
 
 
@@ -77,13 +91,6 @@ class _UnknownWrites:
         return deletes.pop() if deletes else None
 
 
-def _created_revision(op: Operation) -> bool:
-    """Return whether the operation ``op`` is known to have changed the store, and thus to have created a revision."""
-    return op.result is not None and (
-        op.kind in ("put", "txn") or (op.kind in ("delete", "cas") and bool(op.result[1]))
-    )
-
-
 def _apply_events(state: dict[bytes, Pair], events: tuple[ObservedEvent, ...]) -> dict[bytes, Pair]:
     state = dict(state) if events else state
     for event in events:
@@ -101,21 +108,36 @@ def _describe_mismatch(op: Operation, before: dict[bytes, Pair], after: dict[byt
     the preceding revision.
     """
     assert op.result is not None
-    found, changed = after.get(op.key), _created_revision(op)
+    found, changed = after.get(op.key), op.has_written
+    if op.selection:
+        return _describe_wrong_selection(op.selection, op.result, after)
     if op.kind == "list":
         return "" if op.result[1] == tuple(sorted(after.items())) else _describe_wrong_list(op.result[1], after)
     if op.kind == "get":
         return "" if op.result[1] == found else f"the key's value was {found}"
     if changed and (found.value if found else b"") != (b"" if op.kind == "delete" else op.value):
         return f"the acknowledged write was lost; at that revision, the key's value was {found}"
+    if changed and found and found.lease:
+        return f"the write had no lease, but the key's value was {found}"
     if op.kind == "txn" and any(key not in after or after[key].value != op.value for key in op.keys):
         return "only one of the transaction's two writes was applied"
     old = (before if changed else after).get(op.key)
     if op.kind == "delete" and bool(old) != changed:
         return f"the result contradicts the key's previous value {old}"
-    if op.kind == "cas" and changed != ((old.mod if old else 0) == op.expected):
+    if (op.kind == "cas" or op.is_conditional) and changed != ((old.mod if old else 0) == op.expected):
         return f"the result contradicts the key's previous value {old}"
     return ""
+
+
+def _describe_wrong_selection(selection: Selection, result: tuple[object, ...], stored: dict[bytes, Pair]) -> str:
+    _, pairs, count = result
+    keys = sorted(key for key in stored if key >= selection.first_key)
+    page = {
+        key: replace(stored[key], value=b"") if selection.keys_only else stored[key] for key in keys[: selection.limit]
+    }
+    if pairs != tuple(page.items()):
+        return _describe_wrong_list(pairs, page)
+    return "" if count == len(keys) else f"the count was {count}, but the range contained {len(keys)} keys"
 
 
 def _describe_wrong_list(pairs: Any, stored: dict[bytes, Pair]) -> str:

@@ -1,35 +1,66 @@
-"""Check that a page and its count come from one revision while other clients write."""
+"""Read pages, counts and old revisions while other clients write."""
 
 from __future__ import annotations
 
 import time
+from dataclasses import replace
+from typing import Any
 
+import grpc
 from pyetcd.pb.rpc_pb2 import RangeRequest, RangeResponse
 
-from .workload import Client
+from ..wire.probe_endpoint import is_unimplemented
+from .history import NEVER, Operation, Selection
+from .workload import Client, to_pair
 
 
 class PagingClient(Client):
-    """Reads a first page, and then the whole list at that page's revision. ``mismatch`` describes a contradiction."""
+    """Alternates between a first page and one of the API server's other kinds of list."""
 
-    mismatch = ""
+    _page_revision = 0
 
     def run_for(self, seconds: float) -> None:
         end = time.monotonic() + seconds
-        self.call("list", b"")
+        for _ in range(2 * len(self._other_lists())):  # Even a short run tries every kind of request.
+            self.call("list", b"")
         while (left := end - time.monotonic()) > 0:
-            time.sleep(min(left, self._load.pause))
+            time.sleep(min(left, self._load.pause / 2))
             self.call("list", b"")
 
-    def _list(self, key: bytes, value: bytes, expected: int) -> tuple[object, ...]:
-        request = RangeRequest(key=self._load.prefix, range_end=self._load.range_end, limit=1)
-        page = self._send("KV/Range", request, RangeResponse)
-        request.limit, request.revision = 0, page.header.revision
-        pairs = self._send("KV/Range", request, RangeResponse).kvs
-        found, listed = ([(pair.key, pair.mod_revision) for pair in each] for each in (page.kvs, pairs[:1]))
-        if (found, page.count) != (listed, len(pairs)):
-            self.mismatch = (
-                f"a page at revision {request.revision} had {found} and count {page.count}, but the list at that "
-                f"revision has {len(pairs)} keys and starts with {listed}"
-            )
-        return ()
+    def _other_lists(self) -> list[tuple[str, dict[str, Any]]]:
+        pinned = {"revision": self._page_revision}
+        lists: list[tuple[str, dict[str, Any]]] = [
+            ("Range", pinned),
+            ("Range", {**pinned, "key": self._keys[0] + b"\0", "limit": 2}),
+            ("Range", {"count_only": True}),
+            ("Range", {"keys_only": True}),
+            ("RangeStream", {}),
+        ]
+        return lists if self._load.checks_all_fields else lists[:1]
+
+    def _list(self, op: Operation) -> list[Operation]:
+        turn, is_first_page = divmod(self._count, 2)
+        others = self._other_lists()
+        method, options = ("Range", {"limit": 1}) if is_first_page else others[turn % len(others)]
+        span: dict[str, Any] = {"key": self._load.prefix, "range_end": self._load.range_end}
+        request = RangeRequest(**span | options)
+        response = self._stream(request) if method == "RangeStream" else self._send("KV/Range", request, RangeResponse)
+        if is_first_page:
+            self._page_revision = response.header.revision
+        pairs = tuple((kv.key, to_pair(kv)) for kv in response.kvs)
+        selection = Selection(request.key, 0 if request.count_only else request.limit or None, request.keys_only)
+        revision = request.revision or response.header.revision
+        listed = replace(op, selection=selection, result=(revision, pairs, response.count))
+        if not request.revision:
+            return [listed]
+        # The data is older than the call, but the header has the current revision.
+        header = replace(op, kind="header", key=request.key, result=(response.header.revision,))
+        return [replace(listed, start=-NEVER), *[header] * self._load.checks_all_fields]
+
+    def _stream(self, request: RangeRequest) -> Any:
+        try:
+            return self._connection.stream_range(request, self._load.timeout)
+        except grpc.RpcError as error:
+            if not is_unimplemented(error):
+                raise
+        return self._send("KV/Range", request, RangeResponse)

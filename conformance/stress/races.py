@@ -5,6 +5,8 @@ from __future__ import annotations
 import threading
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
+from itertools import pairwise
 from typing import Any
 
 import grpc
@@ -13,12 +15,16 @@ from pyetcd.pb import rpc_pb2 as rpc
 
 from ..case_format.requests import compare_and_swap_txn
 from ..case_format.schema import rpc_for
+from ..response_checker import ResponseChecker
 from ..targets.external.created_resources import CreatedResources
 from ..wire.client import Credentials
-from .workload import FailoverClient, WorkloadConfig
+from .history import Pair
+from .workload import FailoverClient, WorkloadConfig, to_pair
 
 ROUNDS_PER_SECOND, MAX_ROUNDS, MAX_RACERS = 6, 200, 6
+LEASED_ROUNDS = 3  # A server for Kubernetes may have no way to revoke these leases.
 FIRST_LEASE, TTL = 0x7ACE0000, 3600
+READS = (rpc.RangeResponse, rpc.TxnResponse, rpc.DeleteRangeResponse)
 Request = tuple[str, Message]
 
 
@@ -30,12 +36,20 @@ class Races:
     """Clients that compete for one key or lease. The methods raise grpc.RpcError for an unexpected error."""
 
     def __init__(
-        self, addresses: Sequence[str], credentials: Credentials | None, load: WorkloadConfig, created: CreatedResources
+        self,
+        addresses: Sequence[str],
+        credentials: Credentials | None,
+        load: WorkloadConfig,
+        created: CreatedResources,
+        checker: ResponseChecker | None = None,
     ) -> None:
         self._load, self._created, self._rounds = load, created, 0
         self._count = min(load.clients, MAX_RACERS)
-        self._clients = [FailoverClient(addresses, credentials, number) for number in range(self._count)]
+        self._clients = [
+            FailoverClient(addresses, credentials, number, checker=checker) for number in range(self._count)
+        ]
         self._pool = ThreadPoolExecutor(self._count)
+        self._revision = 0  # the highest revision in the responses so far
 
     def close(self) -> None:
         self._pool.shutdown()
@@ -49,28 +63,60 @@ class Races:
         self._created.keys.add(key)
         puts = [rpc.RequestOp(request_put={"key": key, "value": b"%d" % each}) for each in range(self._count)]
         deletes = [rpc.RequestOp(request_delete_range={"key": key})] * self._count
-        revision = 0
+        pair = None
         for action, changes in (("creates", puts), ("updates", puts), ("deletes", deletes)):
-            revision = self._compare_and_swap(f"{action} of {key.decode()}", key, revision, changes)
+            pair = self._compare_and_swap(f"{action} of {key.decode()}", key, pair, changes)
+        if self._load.checks_all_fields and self._rounds <= LEASED_ROUNDS:
+            self._leased_creations()
         if not self._load.kubernetes:
             self._unconditional_writes(key)
             self._leases(key, FIRST_LEASE + self._rounds)
 
-    def _compare_and_swap(self, what: str, key: bytes, revision: int, changes: list[rpc.RequestOp]) -> int:
-        responses = self._race([("KV.Txn", compare_and_swap_txn(key, revision, each)) for each in changes])
+    def _compare_and_swap(self, what: str, key: bytes, old: Pair | None, changes: list[rpc.RequestOp]) -> Pair | None:
+        responses = self._race([("KV.Txn", compare_and_swap_txn(key, old.mod if old else 0, each)) for each in changes])
         winner = _only_winner(what, [each.succeeded for each in responses])
         written, value = responses.pop(winner).header.revision, changes[winner].request_put.value
-        expected = [(value, written)] if value else []
+        new = Pair(value, old.create if old else written, written, old.version + 1 if old else 1) if value else None
         for read in (self._read(key), *(each.response_range for loser in responses for each in loser.responses)):
-            if (found := [(pair.value, pair.mod_revision) for pair in read.kvs]) != expected:
-                raise WrongRaceResult(f"after simultaneous {what}, a client read {found} instead of {expected}")
-        return int(written)
+            self._check_read(what, read, new)
+        return new
+
+    def _check_read(self, what: str, read: rpc.RangeResponse, pair: Pair | None) -> None:
+        found, expected = list(map(to_pair, read.kvs)), [pair] if pair else []
+        if pair and self._load.kubernetes:
+            found = [replace(each, create=pair.create, version=pair.version) for each in found]
+        if found != expected:
+            raise WrongRaceResult(f"after simultaneous {what}, a client read {found} instead of {expected}")
+
+    def _leased_creations(self) -> None:
+        """Grant leases and create different keys with them, as for Events. Every request must succeed."""
+        ttls = [TTL + number for number in range(self._count)]  # A server may use one ID for each TTL.
+        self._created.unnamed_leases.update(ttls)
+        grants = self._race([("Lease.LeaseGrant", rpc.LeaseGrantRequest(TTL=ttl)) for ttl in ttls])
+        leases = [each.ID for each in grants]
+        self._created.leases.update(leases)
+        if len(set(leases) - {0}) < len(ttls) or [each.TTL for each in grants if not each.error] != ttls:
+            found = "; ".join(f"ID {each.ID} with TTL {each.TTL} {each.error}".strip() for each in grants)
+            raise WrongRaceResult(f"simultaneous grants with the TTLs {ttls} returned {found}")
+        keys = [self._load.prefix[:-1] + b"-leased/%d.%d" % (self._rounds, each) for each in range(self._count)]
+        self._created.keys.update(keys)
+        puts = [rpc.PutRequest(key=key, value=key, lease=lease) for key, lease in zip(keys, leases, strict=True)]
+        writes = self._race(
+            [("KV.Txn", compare_and_swap_txn(put.key, 0, rpc.RequestOp(request_put=put))) for put in puts]
+        )
+        for put, write in zip(puts, writes, strict=True):
+            if not write.succeeded:
+                raise WrongRaceResult(f"the creation of {put.key.decode()} failed, although no client had written it")
+            pair = Pair(put.value, write.header.revision, write.header.revision, 1, put.lease)
+            self._check_read("creates of different keys", self._read(put.key), pair)
 
     def _unconditional_writes(self, key: bytes) -> None:
         puts = self._race([("KV.Put", rpc.PutRequest(key=key, prev_kv=True))] * self._count)
         puts.sort(key=lambda each: each.header.revision)
         if (versions := [each.prev_kv.version for each in puts]) != list(range(self._count)):
             raise WrongRaceResult(f"simultaneous puts of {key.decode()} replaced the versions {versions}")
+        if any(new.prev_kv.mod_revision != old.header.revision for old, new in pairwise(puts)):
+            raise WrongRaceResult(f"simultaneous puts of {key.decode()} did not return each other as prev_kv")
         deletes = self._race([("KV.DeleteRange", rpc.DeleteRangeRequest(key=key))] * self._count)
         _only_winner(f"deletes of {key.decode()}", [each.deleted for each in deletes])
 
@@ -86,7 +132,27 @@ class Races:
             raise WrongRaceResult(f"{key.decode()} outlived lease {lease}, which was revoked during the put")
 
     def _read(self, key: bytes) -> Any:
-        return self._clients[0].call("KV/Range", rpc.RangeRequest(key=key), rpc.RangeResponse)
+        response = self._clients[0].call("KV/Range", rpc.RangeRequest(key=key), rpc.RangeResponse)
+        self._check_revisions([response])
+        return response
+
+    def _check_revisions(self, responses: Sequence[Any]) -> None:
+        """Check that each write has a new revision of its own, and that no read is older than an earlier response."""
+        writes, reads = [], []
+        for each in responses:
+            if (
+                isinstance(each, rpc.PutResponse)
+                or getattr(each, "succeeded", False)
+                or getattr(each, "deleted", False)
+            ):
+                writes.append(each.header.revision)
+            elif isinstance(each, rpc.RangeResponse if self._load.kubernetes else READS):
+                reads.append(each.header.revision)
+        if len({each for each in writes if each > self._revision}) < len(writes):
+            raise WrongRaceResult(f"simultaneous writes after revision {self._revision} got the revisions {writes}")
+        if any(each < self._revision for each in reads):
+            raise WrongRaceResult(f"a response had revision {min(reads)} after another one had {self._revision}")
+        self._revision = max([self._revision, *writes, *reads])
 
     def _race(self, requests: Sequence[Request], loser_error: str = "") -> list[Any]:
         """Send one request from each client. The response is None if the request failed with ``loser_error``."""
@@ -106,7 +172,8 @@ class Races:
             responses = self._pool.map(send, self._clients, requests)
         finally:
             start.set()
-        return list(responses)
+        self._check_revisions(received := list(responses))
+        return received
 
 
 def _only_winner(what: str, results: Sequence[object]) -> int:

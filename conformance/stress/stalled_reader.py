@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from dataclasses import replace
@@ -16,12 +17,14 @@ from ..watch_stream_checker import WatchStreamChecker
 from ..wire.client import Call, decode
 from ..wire.pending_watch_responses import PROGRESS
 from .history import ObservedEvent, ObservedResponse, WatchHistory
+from .races import WrongRaceResult
 from .watch_checker import RevisionLog, check_watch
 from .workload import CALL_SECONDS, FailoverClient, WorkloadConfig, read_log, to_observed_event
 
 WATCHERS = 12  # Each watcher adds a response to the stream for each write.
 MIN_REVISIONS, REVISIONS_PER_SECOND = 300, 100  # The rate lowers the minimum for a very short test.
 WRITERS = 16  # One writer would need too many round trips on a distant cluster.
+VALUE = b"." * 1000
 IDLE_SECONDS = 0.2  # A busy server needs time to queue the events.
 MAX_REVISIONS = 5000  # This limits the time for reading after a long workload.
 
@@ -32,6 +35,7 @@ class StalledReader:
     def __init__(self, connection: FailoverClient, load: WorkloadConfig, start: int) -> None:
         self._connection, self._checker = connection, WatchStreamChecker(load.kubernetes)
         self._load = load
+        self._violations: dict[str, str] = {}
         self.keys = [load.prefix + b"backlog/%d" % number for number in range(WRITERS)]
         self._watch = WatchHistory("stalled reader", load.prefix, load.range_end, start, prev_kv=True)
         self._call = Call(connection.channel, rpc_for("Watch.Watch"), None, [], None, gzip=False, paused=True)
@@ -47,32 +51,50 @@ class StalledReader:
         self._call.cancel()
         self._connection.close()
 
-    def fill_backlog(self, writer: FailoverClient, log: RevisionLog, seconds: float) -> RevisionLog:
+    def fill_backlog(
+        self, writer: FailoverClient, log: RevisionLog, seconds: float, reader: WatchHistory
+    ) -> RevisionLog:
         """Write ``keys`` until even a slow server has a long backlog, and return ``log`` with all later revisions.
 
-        ``seconds`` is the duration of the workload. The method closes ``writer``, and raises grpc.RpcError.
+        ``seconds`` is the duration of the workload, and ``reader`` records the stream that reads the revisions. The
+        method closes ``writer``, and raises grpc.RpcError or WrongRaceResult.
         """
         missing = min(MIN_REVISIONS, int(seconds * REVISIONS_PER_SECOND)) - len(log)
 
+        written: list[tuple[int, bytes]] = []
+
         def write(key: bytes) -> int:
-            put = RequestOp(request_put={"key": key, "value": b"." * 1000})
+            put = RequestOp(request_put={"key": key, "value": VALUE})
             revision = 0
             for _ in range(max(1, ceil(missing / WRITERS))):
-                revision = writer.call("KV/Txn", compare_and_swap_txn(key, revision, put), TxnResponse).header.revision
+                response = writer.call("KV/Txn", compare_and_swap_txn(key, revision, put), TxnResponse)
+                if not response.succeeded:
+                    raise WrongRaceResult(
+                        f"the only writer of {key.decode()} got a conflict at mod revision {revision}"
+                    )
+                written.append((revision := response.header.revision, key))
             return revision
 
         with closing(writer), ThreadPoolExecutor(WRITERS) as pool:
             revision = max(pool.map(write, self.keys))
             time.sleep(IDLE_SECONDS)
-            return log | read_log(writer, self._load, max(log, default=self._watch.start - 1) + 1, revision)
+            later = read_log(writer, self._load, max(log, default=self._watch.start - 1) + 1, revision, reader)
+        for revision, key in written:
+            if [(event.key, event.pair and event.pair.value) for event in later.get(revision, ())] != [(key, VALUE)]:
+                self._violations["reliable"] = f"the history lacks the write of {key.decode()} at revision {revision}"
+        return log | later
 
-    def check(self, log: RevisionLog) -> dict[str, str]:
+    def check(self, log: RevisionLog, current_revision: Callable[[], int] | None = None) -> dict[str, str]:
         """Read the backlog, and return the violations by guarantee. Raises grpc.RpcError for a malformed response."""
         if not log:
             return {}
         last = sorted(log)[:MAX_REVISIONS][-1]
         received = self._read(last)
-        violations = {rule.guarantee: text for rule, text in self._checker.violations.items()}
+        if current_revision:
+            self._checker.check_store_revision(current_revision())
+        violations = self._violations | {rule.guarantee: text for rule, text in self._checker.violations.items()}
+        if self._checker.unanswered and not (self._call.ended or violations):
+            violations["reliable"] = f"{self._checker.unanswered} of {WATCHERS} create requests got no response"
         for watch_id, watcher in self._checker.by_id.items():
             responses = received.get(watch_id, [])
             is_ended = self._call.ended or self._checker.violations or watcher.cancel_reason is not None

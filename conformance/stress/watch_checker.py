@@ -160,7 +160,7 @@ def find_log_inconsistency(log: RevisionLog, base: dict[bytes, Pair], *, version
                 continue
             assert event.pair is not None
             new = Pair(event.pair.value, old.create if old else revision, revision, old.version + 1 if old else 1)
-            new = new if versions else replace(new, version=event.pair.version)
+            new = replace(new, lease=event.pair.lease, version=(new if versions else event.pair).version)
             if new != event.pair:
                 return f"{event} stored {event.pair} instead of {new}"
             pairs[event.key] = new

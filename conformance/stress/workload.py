@@ -7,13 +7,14 @@ import threading
 import time
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from random import Random
 from typing import Any, ClassVar
 
 import grpc
 from pyetcd.pb import kv_pb2, rpc_pb2
 
+from ..response_checker import ResponseChecker, conflicting_chunks
 from ..watch_stream_checker import WatchStreamChecker
 from ..wire.client import Credentials, close_channel, connect, decode, describe_error
 from .history import NEVER, ObservedEvent, ObservedResponse, Operation, Pair, WatchHistory, transaction_keys
@@ -33,7 +34,8 @@ class WorkloadConfig:
     - ``timeout`` is the number of seconds after which a request fails.
     - ``padding`` is the number of bytes that are added to each value.
     - ``kubernetes`` restricts the workload to the requests of the Kubernetes API server.
-    - ``uses_watch_cache`` selects the requests of Kubernetes 1.38.
+    - ``uses_watch_cache`` adds the requests of Kubernetes 1.38.
+    - ``checks_all_fields`` adds the less common requests, and the guarantee ``well_formed``.
     - ``slow_readers`` adds watchers that fill the server's buffers.
     - ``allows_stale_progress`` accepts progress notifications whose revision decreases.
     - ``progress_timeout`` is the number of seconds in which watchers must reach the workload's last revision.
@@ -51,6 +53,7 @@ class WorkloadConfig:
     slow_readers: bool = False
     allows_stale_progress: bool = False
     progress_timeout: float = 30.0
+    checks_all_fields: bool = True
 
     @property
     def range_end(self) -> bytes:
@@ -62,6 +65,10 @@ class WorkloadConfig:
         """The key that is written last to mark the end of the workload. It sorts just before the other keys."""
         return self.prefix[:-1] + b"-over"
 
+    def own_key(self, client: int) -> bytes:
+        """Return a key that only one client writes, so that no other write can explain a conflict."""
+        return self.prefix + b"own%d" % client
+
 
 class FailoverClient:
     """A client for the endpoints of one cluster. Requests go to one endpoint until that endpoint fails."""
@@ -72,7 +79,9 @@ class FailoverClient:
         credentials: Credentials | None = None,
         first: int = 0,
         small_window: bool = False,
+        checker: ResponseChecker | None = None,
     ) -> None:
+        self.checker = checker or ResponseChecker(kubernetes=False)
         self._small_window = small_window
         self._addresses, self._credentials, self._index = tuple(addresses), credentials, first
         self.channel = self._connect()
@@ -95,14 +104,28 @@ class FailoverClient:
         Raises grpc.RpcError if the request fails.
         """
         call = self.channel.unary_unary("/etcdserverpb." + path)
-        return decode(response_type, call(request.SerializeToString(), timeout=timeout))
+        response = decode(response_type, call(request.SerializeToString(), timeout=timeout))
+        self.checker.check(request, response)
+        return response
+
+    def stream_range(self, request: rpc_pb2.RangeRequest, timeout: float) -> rpc_pb2.RangeResponse:
+        """Call RangeStream, and return the joined chunks. Raises grpc.RpcError."""
+        bodies = self.channel.unary_stream("/etcdserverpb.KV/RangeStream")(request.SerializeToString(), timeout=timeout)
+        chunks = [decode(rpc_pb2.RangeStreamResponse, body).range_response for body in bodies]
+        response = rpc_pb2.RangeResponse()
+        for chunk in chunks:
+            response.MergeFrom(chunk)
+        for difference in conflicting_chunks(chunks):
+            self.checker.report("RangeStreamResponse", difference)
+        self.checker.check(request, response)
+        return response
 
     def close(self) -> None:
         close_channel(self.channel)
 
 
 def to_pair(kv: kv_pb2.KeyValue) -> Pair:
-    return Pair(kv.value, kv.create_revision, kv.mod_revision, kv.version)
+    return Pair(kv.value, kv.create_revision, kv.mod_revision, kv.version, kv.lease)
 
 
 def to_observed_event(event: kv_pb2.Event) -> ObservedEvent:
@@ -120,6 +143,7 @@ class Client:
         self.number = number
         self.history: list[Operation] = []
         self.errors: Counter[str] = Counter()
+        self.new_errors: Counter[str] = Counter()  # of the requests that only Kubernetes 1.38 sends
         self.answered: Counter[str] = Counter()  # by kind
         self._random = Random(load.seed * 1000 + number)
         self._load = load
@@ -147,54 +171,63 @@ class Client:
     def call(self, kind: str, key: bytes) -> bool:
         """Run one operation, add it to the history, and return whether the server responded.
 
-        Operations that the checks cannot use, such as failed reads, are not added to the history.
+        The method for ``kind`` sends the request, and returns everything that the response has shown.
         """
         self._count += 1
         value = b"%d.%d" % (self.number, self._count) + b"." * self._load.padding
         expected = self._mods.get(key, 0)
-        start = time.monotonic()
+        op = Operation(self.number, time.monotonic(), NEVER, kind, key, value, expected, is_new=self._is_new(kind, key))
         try:
-            result = getattr(self, "_" + kind)(key, value, expected)
-            end = time.monotonic()
-            self.answered[kind] += 1
+            observed = getattr(self, "_" + kind)(op)
         except grpc.RpcError as error:
-            self.errors[f"{kind} failed with {describe_error(error)}"] += 1
-            result, end = None, NEVER
+            (self.new_errors if op.is_new else self.errors)[f"{kind} failed with {describe_error(error)}"] += 1
             self._connection.next_endpoint()
-        if result or (result is None and kind not in ("get", "list")):
-            self.history.append(Operation(self.number, start, end, kind, key, value, expected, result))
-        self.latest_revision_seen = max(self.latest_revision_seen, result[0] if result else 0)
-        return result is not None
+            if kind not in ("get", "list"):
+                self.history.append(op)
+            return False
+        end = time.monotonic()
+        self.answered[kind] += 1
+        for each in observed:
+            self.history.append(replace(each, end=end))
+            self.latest_revision_seen = max(self.latest_revision_seen, each.revision)
+        return True
+
+    def _is_new(self, kind: str, key: bytes) -> bool:
+        return False
 
     def _send(self, path: str, request: Any, response_type: Any) -> Any:
         return self._connection.call(path, request, response_type, self._load.timeout)
 
-    def _put(self, key: bytes, value: bytes, expected: int) -> tuple[object, ...]:
-        response = self._send("KV/Put", rpc_pb2.PutRequest(key=key, value=value), rpc_pb2.PutResponse)
-        self._mods[key] = response.header.revision
-        return (response.header.revision,)
+    def _put(self, op: Operation) -> list[Operation]:
+        response = self._send("KV/Put", rpc_pb2.PutRequest(key=op.key, value=op.value), rpc_pb2.PutResponse)
+        self._mods[op.key] = response.header.revision
+        return [replace(op, result=(response.header.revision,))]
 
-    def _get(self, key: bytes, value: bytes, expected: int) -> tuple[object, ...]:
-        response = self._send("KV/Range", rpc_pb2.RangeRequest(key=key), rpc_pb2.RangeResponse)
+    def _get(self, op: Operation) -> list[Operation]:
+        limit = self._count % 2 if self._load.checks_all_fields else 0  # The API server sends both forms.
+        response = self._send("KV/Range", rpc_pb2.RangeRequest(key=op.key, limit=limit), rpc_pb2.RangeResponse)
+        return [replace(op, result=(response.header.revision, self._remember(op.key, response)))]
+
+    def _remember(self, key: bytes, response: rpc_pb2.RangeResponse) -> Pair | None:
         pair = to_pair(response.kvs[0]) if response.kvs else None
         self._mods[key] = pair.mod if pair else 0
-        return response.header.revision, pair
+        return pair
 
-    def _list(self, key: bytes, value: bytes, expected: int) -> tuple[object, ...]:
+    def _list(self, op: Operation) -> list[Operation]:
         everything = rpc_pb2.RangeRequest(key=self._load.prefix, range_end=self._load.range_end)
         response = self._send("KV/Range", everything, rpc_pb2.RangeResponse)
-        return response.header.revision, tuple((kv.key, to_pair(kv)) for kv in response.kvs)
+        return [replace(op, result=(response.header.revision, tuple((kv.key, to_pair(kv)) for kv in response.kvs)))]
 
-    def _delete(self, key: bytes, value: bytes, expected: int) -> tuple[object, ...]:
-        response = self._send("KV/DeleteRange", rpc_pb2.DeleteRangeRequest(key=key), rpc_pb2.DeleteRangeResponse)
-        self._mods[key] = 0
-        return response.header.revision, response.deleted
+    def _delete(self, op: Operation) -> list[Operation]:
+        response = self._send("KV/DeleteRange", rpc_pb2.DeleteRangeRequest(key=op.key), rpc_pb2.DeleteRangeResponse)
+        self._mods[op.key] = 0
+        return [replace(op, result=(response.header.revision, response.deleted))]
 
-    def _cas(self, key: bytes, value: bytes, expected: int) -> tuple[object, ...]:
-        condition = rpc_pb2.Compare(target="MOD", key=key, mod_revision=expected)
-        change = rpc_pb2.RequestOp(request_put=rpc_pb2.PutRequest(key=key, value=value))
+    def _cas(self, op: Operation) -> list[Operation]:
+        condition = rpc_pb2.Compare(target="MOD", key=op.key, mod_revision=op.expected)
+        change = rpc_pb2.RequestOp(request_put=rpc_pb2.PutRequest(key=op.key, value=op.value))
         response = self._send("KV/Txn", rpc_pb2.TxnRequest(compare=[condition], success=[change]), rpc_pb2.TxnResponse)
-        return response.header.revision, response.succeeded
+        return [replace(op, result=(response.header.revision, response.succeeded))]
 
 
 class TransactionClient(Client):
@@ -202,12 +235,12 @@ class TransactionClient(Client):
 
     KINDS: ClassVar[dict[str, int]] = Client.KINDS | {"txn": 10}
 
-    def _txn(self, key: bytes, value: bytes, expected: int) -> tuple[object, ...]:
+    def _txn(self, op: Operation) -> list[Operation]:
         request = rpc_pb2.TxnRequest()
-        for each in transaction_keys(key):
-            request.success.add(request_put=rpc_pb2.PutRequest(key=each, value=value))
-        self._mods[key] = self._send("KV/Txn", request, rpc_pb2.TxnResponse).header.revision
-        return (self._mods[key],)
+        for each in transaction_keys(op.key):
+            request.success.add(request_put=rpc_pb2.PutRequest(key=each, value=op.value))
+        self._mods[op.key] = self._send("KV/Txn", request, rpc_pb2.TxnResponse).header.revision
+        return [replace(op, result=(self._mods[op.key],))]
 
 
 class Watcher:
@@ -372,8 +405,15 @@ def _request_progress(requests: queue.SimpleQueue[bytes | None], request: bytes,
         requests.put(request)
 
 
+def log_reader(load: WorkloadConfig) -> WatchHistory:
+    """Return a record for the streams and errors of ``read_changes``. It is not expected to hold any event."""
+    return WatchHistory(
+        "history reader", b"", b"", 0, True, complete=True, allows_stale_progress=load.allows_stale_progress
+    )
+
+
 def read_log(
-    connection: FailoverClient, load: WorkloadConfig, start: int, last: int
+    connection: FailoverClient, load: WorkloadConfig, start: int, last: int, reader: WatchHistory | None = None
 ) -> dict[int, tuple[ObservedEvent, ...]]:
     """Return the workload's events from revision ``start`` to revision ``last``, grouped by revision.
 
@@ -381,11 +421,11 @@ def read_log(
     of that revision. Events that do not arrive within READ_SECONDS are missing from the result.
     """
     # This read does not rely on progress responses.
-    return read_changes(connection, load, start, last)[0]
+    return read_changes(connection, load, start, last, reader or log_reader(load))[0]
 
 
 def read_changes(
-    connection: FailoverClient, load: WorkloadConfig, start: int, last: int
+    connection: FailoverClient, load: WorkloadConfig, start: int, last: int, reader: WatchHistory
 ) -> tuple[dict[int, tuple[ObservedEvent, ...]], int]:
     """Read all changes of the workload from revision ``start`` to revision ``last`` through a watch.
 
@@ -395,7 +435,7 @@ def read_changes(
     log: dict[int, list[ObservedEvent]] = {}
     end = time.monotonic() + READ_SECONDS
     while start <= last and time.monotonic() < end:
-        for event in _changes(connection, load, start, end):
+        for event in _changes(connection, load, start, end, reader):
             start = event.revision + 1
             if event.key != load.marker_key:
                 log.setdefault(event.revision, []).append(event)
@@ -408,7 +448,9 @@ def read_changes(
     return {revision: tuple(events) for revision, events in log.items()}, start - 1
 
 
-def _changes(connection: FailoverClient, load: WorkloadConfig, start: int, end: float) -> Iterator[ObservedEvent]:
+def _changes(
+    connection: FailoverClient, load: WorkloadConfig, start: int, end: float, reader: WatchHistory
+) -> Iterator[ObservedEvent]:
     """Watch the workload's keys from revision ``start``, and yield each event.
 
     The generator stops when the watch fails, or when ``time.monotonic()`` reaches ``end``.
@@ -418,16 +460,20 @@ def _changes(connection: FailoverClient, load: WorkloadConfig, start: int, end: 
     )
     requests: queue.SimpleQueue[bytes | None] = queue.SimpleQueue()
     requests.put(rpc_pb2.WatchRequest(create_request=create).SerializeToString())
+    reader.streams.append(checker := WatchStreamChecker(load.kubernetes))
+    checker.send(rpc_pb2.WatchRequest(create_request=create))
     watch = connection.channel.stream_stream("/etcdserverpb.Watch/Watch")
     call = watch(_iterate_queue(requests), timeout=max(0.0, end - time.monotonic()))
     try:
         for body in call:
-            response = decode(rpc_pb2.WatchResponse, body)
+            checker.receive(response := decode(rpc_pb2.WatchResponse, body))
             if response.canceled:
+                reader.errors.append(f"watch was canceled: {response.cancel_reason or 'no reason given'}")
                 return
             yield from map(to_observed_event, response.events)
-    except grpc.RpcError:
-        return
+        reader.errors.append("watch stream was closed by the server")
+    except grpc.RpcError as error:
+        reader.errors.append(f"watch failed with {describe_error(error)}")
     finally:
         requests.put(None)
         call.cancel()

@@ -15,6 +15,7 @@ from pyetcd.pb import rpc_pb2
 from ..wire.client import connect
 from ..wire.probe_endpoint import CannotTest, call_rpc
 
+START_SECONDS = 120.0  # A start on a busy machine can take minutes.
 PLACEHOLDER = re.compile(r"\{(port|peer|data|host|name|cluster)\}")
 
 

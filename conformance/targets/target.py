@@ -30,7 +30,7 @@ from .external.safe_requests import StepGuard
 from .external.server import ExternalServer, format_keys
 from .interrupts import single_interrupt, uninterrupted
 from .multi_node_cluster import ClusterSession
-from .server_process import ServerProcess
+from .server_process import START_SECONDS, ServerProcess
 
 MAX_LISTED_KEYS = 10_000  # Listing a larger store would burden a cluster that is probably in use.
 NEEDS_CLUSTER = "this step requires a multi-node cluster. Add the header 'members: 3' to the case"
@@ -78,7 +78,7 @@ class ManagedSession:
         self._server = ServerProcess(command, flags=flags, environment=environment, advertised=LOCALHOST)
         self.mapping = IdMapping()
         try:
-            self._server.start()
+            self._server.start(START_SECONDS)
             if self._server.has_placeholders:  # the server has its own IDs, and may have written data
                 with connect(self._server.endpoint) as channel:
                     self.mapping = probe(channel).mapping
@@ -94,7 +94,8 @@ class ManagedSession:
 
     def restart(self) -> None:
         with keep_ports(self._server.client_port, self._server.peer_port):
-            self._server.restart()
+            self._server.stop()
+            self._server.start(START_SECONDS)
 
     def run_member_step(self, step: Step) -> None:
         raise CannotTest(NEEDS_CLUSTER)

@@ -118,11 +118,11 @@ def test_stress_fails_when_a_response_cannot_be_decoded(capsys):
 
 def test_stress_fails_when_the_count_of_a_page_contradicts_its_revision(server_with, capsys):
     def miscount(response, state):
-        response.count += state["request"].limit
+        response.count += bool(state["request"].limit and state["request"].range_end)
 
     url = server_with(Bug("KV.Range", response=miscount))
     assert main(["stress", f"--endpoint={url}", "--seconds=0.1", "--clients=1"]) == 1
-    assert "a page at revision" in capsys.readouterr().err
+    assert "list of a page" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize(("answered", "count"), [({"put": 500}, 1), ({"put": 500, "list": 1}, 0), ({"put": 1}, 0)])

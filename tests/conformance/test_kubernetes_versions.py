@@ -47,7 +47,8 @@ def run(bug, *options):
 @pytest.mark.parametrize("bug", [REJECTS, STALE, Bug("Watch.Watch", response=hide_deleted_key)])
 def test_failure_of_a_new_request_is_attributed_to_1_38(bug, capsys):
     assert run(bug) == 1
-    assert "affects only Kubernetes 1.38. The tests cover Kubernetes 1.37 and 1.38." in capsys.readouterr().err
+    output = capsys.readouterr().err
+    assert "affects only Kubernetes 1.38." in output and "Kubernetes 1.37: no difference found" in output
 
 
 def test_failure_of_all_versions_is_not_attributed_to_1_38(capsys):
@@ -62,7 +63,7 @@ def test_unrequested_prev_kv_is_accepted():
 def test_older_baseline_keeps_its_result_until_it_is_rewritten(tmp_path, capsys):
     (path := tmp_path / "baseline").write_text('{"where": "(run)", "field": "profile", "actual": "kubernetes"}')
     assert run(REJECTS, f"--baseline={path}") == 0
-    assert "The tests cover Kubernetes 1.37. Not tested" in capsys.readouterr().err
+    assert "Kubernetes 1.38: not tested." in capsys.readouterr().err
     assert run(REJECTS, f"--baseline={path}", f"--write-baseline={path}") == 1
     assert run(STALE, f"--baseline={path}") == 0  # An update of some cases does not enable the other new tests.
     assert run(REJECTS, f"--write-baseline={path}") == 1

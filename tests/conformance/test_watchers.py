@@ -56,12 +56,12 @@ def test_unexpected_and_missing_cancellations_are_separate_causes(capsys):
     def invert(response, _):
         if response.events:
             return [rpc.WatchResponse(header=response.header, canceled=True, cancel_reason="too early")]
-        return [rpc.WatchResponse(events=[{}])] if response.canceled else None
+        return [rpc.WatchResponse(events=[{}] * 3)] if response.canceled else None
 
     assert run(invert, "watch", "compacted") == 1
     output = capsys.readouterr().err
     assert "Unexpected cancellation of a watcher with the reason 'too early'" in output
-    assert "Missing cancellation of a watcher at a compacted revision" in output
+    assert "Watch.Watch returned wrong data at a compacted revision" in output
     assert output.count("create_request") == 2 and "in 2 ways" in output
 
 

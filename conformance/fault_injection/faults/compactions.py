@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import time
-from contextlib import suppress
 
 import grpc
 from pyetcd.pb import rpc_pb2
 
 from ..background_load import flood
 from ..consistency import check_revisions
+from ..guarantees import LINEARIZABLE, Violated
 from .target_member import FaultTarget
 
 BATCH = 1000  # the number of revisions that etcd compacts in one batch
@@ -96,6 +96,11 @@ def compacted_read_in_transaction(target: FaultTarget) -> None:
     compacted_revision = target.compact(target.workload.save_history(), physical=True) - 1
     read = rpc_pb2.RequestOp(request_range={"key": b"x", "revision": compacted_revision})
     request = rpc_pb2.TxnRequest(success=[read, rpc_pb2.RequestOp(request_put={"key": b"forbidden"})])
-    with suppress(grpc.RpcError):
+    is_rejected = False
+    try:
         target.node.call("KV/Txn", request, rpc_pb2.TxnResponse)
+    except grpc.RpcError as error:
+        is_rejected = error.code() is grpc.StatusCode.OUT_OF_RANGE
     check_revisions(target.cluster)
+    if is_rejected and any(pair.mod_revision > compacted_revision for pair in target.node.get(b"forbidden").kvs):
+        raise Violated(LINEARIZABLE, "a transaction failed with OutOfRange, but its put was applied")

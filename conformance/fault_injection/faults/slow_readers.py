@@ -14,7 +14,8 @@ from pyetcd.grpc_client.channel import open_channel
 from pyetcd.grpc_client.endpoints import Endpoint
 from pyetcd.pb import rpc_pb2
 
-from ...wire.client import close_channel
+from ...watch_stream_checker import WatchStreamChecker
+from ...wire.client import close_channel, decode
 from ..guarantees import RELIABLE, Violated
 from ..sandbox.node import Node
 from .target_member import FaultTarget
@@ -45,7 +46,8 @@ def slow_readers(target: FaultTarget) -> None:
 
     Raises Violated if a watcher receives an event but has missed an earlier event.
     """
-    with _stream_with_many_watchers(target.node) as responses:
+    checker = WatchStreamChecker(target.workload.load.kubernetes)
+    with _stream_with_many_watchers(target.node, checker) as responses:
         written = [target.node.put(KEY, VALUE) for _ in range(UNREAD_PUTS)]
         target.compact(target.workload.save_history())
         received = _read_slowly(responses, target.node, written)
@@ -54,10 +56,18 @@ def slow_readers(target: FaultTarget) -> None:
             raise Violated(
                 RELIABLE, f"a slow watcher received revision {max(revisions)} but missed revision {missed[0]}"
             )
+    for rule, text in checker.violations.items():
+        raise Violated(rule.guarantee, f"a slow watcher: {text}")
 
 
 @contextmanager
-def _stream_with_many_watchers(node: Node) -> Iterator[Iterator[rpc_pb2.WatchResponse]]:
+def _stream_with_many_watchers(node: Node, checker: WatchStreamChecker) -> Iterator[Iterator[rpc_pb2.WatchResponse]]:
+    def receive(body: bytes) -> rpc_pb2.WatchResponse:
+        checker.receive(response := decode(rpc_pb2.WatchResponse, body))
+        if any((event.kv.key, event.kv.value) != (KEY, VALUE) for event in response.events):
+            raise Violated(RELIABLE, "a slow watcher received a key or value that no client had written")
+        return response
+
     requests: queue.SimpleQueue[bytes | None] = queue.SimpleQueue()
     create = rpc_pb2.WatchRequest(create_request={"key": KEY, "start_revision": node.get().header.revision + 1})
     with small_window_channel(node) as channel, ExitStack() as stack:
@@ -65,8 +75,9 @@ def _stream_with_many_watchers(node: Node) -> Iterator[Iterator[rpc_pb2.WatchRes
         call = channel.stream_stream("/etcdserverpb.Watch/Watch")(iter(requests.get, None), timeout=STREAM_SECONDS)
         for _ in range(WATCHERS):
             requests.put(create.SerializeToString())
-        list(islice(call, WATCHERS))
-        yield map(rpc_pb2.WatchResponse.FromString, call)
+            checker.send(create)
+        list(islice(responses := map(receive, call), WATCHERS))
+        yield responses
 
 
 def _read_slowly(responses: Iterator[rpc_pb2.WatchResponse], node: Node, written: list[int]) -> dict[int, set[int]]:

@@ -13,10 +13,11 @@ from typing import TypeVar
 import grpc
 from pyetcd.launch.program import NotReady
 
+from ...targets.server_process import START_SECONDS
 from .node import Node
 from .provisioning import MemberSandbox
 
-RECOVERY_TIMEOUT = 120.0  # seconds; a member may need to receive a snapshot
+RECOVERY_TIMEOUT = START_SECONDS  # a member may need to receive a snapshot
 USUAL_LOAD = 5  # the load average per CPU of a hunt with background load
 POLL_SECONDS = 0.05
 Result = TypeVar("Result")

@@ -17,6 +17,7 @@ from pyetcd.launch.etcd_process import Advertised
 from pyetcd.launch.program import STOP_SECONDS, NotReady
 from pyetcd.pb import rpc_pb2
 
+from ...response_checker import ResponseChecker
 from ...targets.server_process import ServerProcess
 from ...wire.client import ResponseT, close_channel, connect
 from ...wire.probe_endpoint import call_rpc
@@ -46,6 +47,7 @@ class Node(ServerProcess):
         self.data_dir = (sandbox.disk.path if sandbox.disk else sandbox.folder) / "data"
         self.advertised = Advertised(self.url, self.peer_url)
         self.channel = connect(self.endpoint)
+        self.checker = ResponseChecker(kubernetes=True)  # Each round installs its own.
         self.pauses: list[tuple[float, float]] = []  # start and end of each SIGSTOP
         self._initial_cluster = ""
 
@@ -87,7 +89,9 @@ class Node(ServerProcess):
     def call(
         self, path: str, request: Message, response_type: type[ResponseT], timeout: float = 10, token: str = ""
     ) -> ResponseT:
-        return call_rpc(self.channel, path, request, response_type, token=token, timeout=timeout)
+        response = call_rpc(self.channel, path, request, response_type, token=token, timeout=timeout)
+        self.checker.check(request, response)
+        return response
 
     def get(self, key: bytes = b"x", timeout: float = 2) -> rpc_pb2.RangeResponse:
         return self.call("KV/Range", rpc_pb2.RangeRequest(key=key), rpc_pb2.RangeResponse, timeout)

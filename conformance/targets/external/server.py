@@ -60,6 +60,7 @@ class ExternalServer:
         self._baseline = replace(preflight.baseline, keys=0, leases={})
         self._passwords: list[str] = []  # the passwords that cases have set for root
         self.created = CreatedResources()
+        self.first_mapping: IdMapping | None = None  # after the writes that precede the first case
         self._last_undo_commands: dict[str, str] = {}  # by RPC
         self._needs_cleanup = False  # the store may contain data from a case
         self._begun = self._unreachable = self._can_disable_auth = False
@@ -99,7 +100,9 @@ class ExternalServer:
         if not self._begun and may_toggle_auth(self.preflight):
             self._can_disable_auth = can_disable_auth(channel)
         self._begun = True
-        return probe(channel).mapping
+        mapping = probe(channel).mapping
+        self.first_mapping = self.first_mapping or mapping
+        return mapping
 
     def _check_no_other_writers(self, channel: grpc.Channel) -> None:
         """Raise ServerInUse if the store has any keys or leases.

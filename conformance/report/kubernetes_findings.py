@@ -1,0 +1,50 @@
+"""Derive the effect on Kubernetes from what differed in each step."""
+
+from __future__ import annotations
+
+from ..execution.kept_history import WRONG_DATA, expects_compaction
+from ..execution.runner import CaseResult
+from ..execution.step_runner import StepResult
+from ..execution.watchers import watch_responses
+from ..kubernetes_versions import Effect, Finding, guarantee_finding
+from ..watch_stream_checker import is_notification
+from .causes import needs_new_kubernetes
+
+
+def findings(result: CaseResult) -> list[Finding]:
+    name = result.case.name
+    found = [guarantee_finding(each, name) for each in result.violations]
+    for step in result.compared_steps:
+        if step.comparison and not step.comparison.same:
+            found.append(Finding(_effect(step), name, needs_new_kubernetes(result, step)))
+    if result.error:
+        found.append(Finding(Effect.UNFINISHED, name, bool(found) and all(each.is_new for each in found)))
+    return found
+
+
+def _effect(step: StepResult) -> Effect:
+    assert step.comparison and step.step.outcome
+    paths = {each.path for each in step.comparison.differences}
+    if step.has_true_history:
+        return Effect.KEPT_HISTORY
+    if WRONG_DATA in paths:
+        return Effect.WRONG_HISTORY
+    expected, actual = ((each.status.code if each.status else "OK") for each in (step.step.outcome, step.actual))
+    if expected != "OK" or expects_compaction(step.step, step.method):
+        return Effect.WRONG_READ if actual == "OK" and step.method != "Watch.Watch" else Effect.WRONG_ERROR
+    if actual != "OK":
+        return Effect.REJECTED_WRITE if step.method == "KV.Txn" else Effect.FAILED_REQUEST
+    if step.method == "Watch.Watch":
+        return _watch_effect(step, paths)
+    if step.method.startswith("KV.Range"):
+        return Effect.WRONG_READ
+    return {"KV.Txn": Effect.WRONG_WRITE, "Lease.LeaseGrant": Effect.WRONG_LEASE}.get(step.method, Effect.MALFORMED)
+
+
+def _watch_effect(step: StepResult, paths: set[str]) -> Effect:
+    expected, actual = watch_responses(step.step.outcome), watch_responses(step.actual)
+    if step.has_ended_watcher and not any(each.canceled for each in expected):
+        return Effect.ENDED_WATCH
+    if paths == {"progress"} or all(map(is_notification, [*expected, *actual])):
+        return Effect.WRONG_PROGRESS
+    return Effect.WRONG_EVENTS

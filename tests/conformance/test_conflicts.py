@@ -1,0 +1,74 @@
+"""A failed transaction needs a false comparison, and each successful write needs its own revision."""
+
+from contextlib import closing
+
+import pytest
+from pyetcd.conformance.stress.command import Run, store_violations
+from pyetcd.conformance.stress.history import CONFLICT, ObservedEvent, Operation, Pair
+from pyetcd.conformance.stress.kubernetes_workload import KubernetesClient
+from pyetcd.conformance.stress.races import WrongRaceResult
+from pyetcd.conformance.stress.stalled_reader import StalledReader
+from pyetcd.conformance.stress.workload import FailoverClient, WorkloadConfig, log_reader
+
+from pyetcd.testing import Etcd
+from tests.conformance.tampering_proxy import Bug, tampering_proxy
+
+FIRST, SECOND = Pair(b"a", 2, 2, 1), Pair(b"b", 2, 3, 2)
+LOG = {
+    2: (ObservedEvent(2, b"k", False, FIRST, None),),
+    3: (ObservedEvent(3, b"k", False, SECOND, FIRST),),
+    4: (ObservedEvent(4, b"k", True, None, SECOND),),
+}
+WRITES = [Operation(0, 10, 12, "cas", b"k", b"a", 0, (2, True)), Operation(0, 20, 22, "cas", b"k", b"b", 2, (3, True))]
+
+
+def deletion(expected=3):
+    return Operation(0, 30, 32, "delete", b"k", expected=expected, result=(4, True), is_conditional=True)
+
+
+def violations(*operations):
+    return list(store_violations(Run(1, [*WRITES, *operations], log=LOG, last=4, kubernetes=True)))
+
+
+@pytest.mark.parametrize(
+    ("start", "end", "expected", "read", "is_valid"),
+    [
+        (1, 9, 0, (), False),
+        (1, 11, 0, (), True),
+        (31, 40, 0, (), True),
+        (33, 40, 0, (), False),
+        (13, 19, 2, (SECOND,), False),
+        (13, 21, 2, (SECOND,), True),
+        (13, 21, 2, (FIRST,), False),
+        (23, 29, 2, (None,), False),
+        (23, 31, 2, (None,), True),
+    ],
+)
+def test_conflict_is_valid_only_if_a_state_during_the_call_explains_it(start, end, expected, read, is_valid):
+    conflict = Operation(1, start, end, CONFLICT, b"k", expected=expected, result=(0, *read))
+    assert violations(deletion(), conflict) == ([] if is_valid else ["linearizable"])
+
+
+@pytest.mark.parametrize("deletions", [[deletion(), deletion()], [deletion(expected=2)]], ids=["twice", "outdated"])
+def test_deletion_that_should_have_failed_is_a_violation(deletions):
+    assert violations(*deletions) == ["linearizable"]
+
+
+@pytest.fixture
+def always_conflicts():
+    bug = Bug("KV.Txn", lambda request: setattr(request.compare[0], "mod_revision", 2**62))
+    with Etcd() as etcd, tampering_proxy(etcd.endpoint, bugs=[bug]) as url:
+        yield [url.removeprefix("http://")]
+
+
+def test_failed_creation_of_a_missing_key_enters_the_history(always_conflicts):
+    with closing(KubernetesClient(0, FailoverClient(always_conflicts), WorkloadConfig(kubernetes=True))) as client:
+        client.call("cas", b"k")
+    (message,) = store_violations(Run(1, client.history, last=1, kubernetes=True))["linearizable"]
+    assert "did not exist during the whole call" in message
+
+
+def test_conflict_while_filling_the_backlog_is_a_violation(always_conflicts):
+    load = WorkloadConfig()
+    with closing(StalledReader(FailoverClient(always_conflicts), load, 2)) as reader, pytest.raises(WrongRaceResult):
+        reader.fill_backlog(FailoverClient(always_conflicts), {}, 0, log_reader(load))

@@ -1,0 +1,142 @@
+"""The verdict gives the worst effect for each Kubernetes version, and claims only what the run has checked."""
+
+import json
+
+import pytest
+from pyetcd.conformance.cli import main
+from pyetcd.conformance.stress.version_evidence import confirm_version
+
+from pyetcd.testing import Etcd
+from tests.conformance.tampering_proxy import Bug, tampering_proxy
+
+KEEPS_HISTORY = Bug("KV.Compact", lambda request: setattr(request, "revision", 1))
+COMPACTION = "--dedicated-cluster", "--only=kubernetes/compacted"
+
+
+@pytest.fixture
+def run(capsys):
+    def run(bugs, *options, texts=None):
+        with Etcd() as etcd, tampering_proxy(etcd.endpoint, texts=texts, bugs=bugs) as url:
+            status = main(["run", "--kubernetes", f"--endpoint={url}", "--json=-", *options])
+        output = capsys.readouterr()
+        report = json.loads(output.out)
+        lines = [f"Kubernetes {version}: {text}." for version, text in report["kubernetes_versions"].items()]
+        assert output.err.splitlines()[-3:] == [*lines, report["verdict"]]
+        return status, report, output.err
+
+    return run
+
+
+def test_correct_server_has_no_difference_for_both_versions_and_an_unchanged_baseline(run, tmp_path):
+    status, report, _ = run([], *COMPACTION, "--only=kubernetes/without_prev_kv", f"--write-baseline={tmp_path}/b")
+    assert (status, report["kubernetes_versions"]) == (0, dict.fromkeys(("1.37", "1.38"), "no difference found"))
+    assert "The tests cover Kubernetes 1.37 and 1.38." in report["verdict"]
+    assert [json.loads(line)["field"] for line in (tmp_path / "b").read_text().splitlines()] == [
+        "kubernetes",
+        "profile",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("option", "advice"), [(COMPACTION[1], "pass --dedicated-cluster"), (COMPACTION[0], "--only kubernetes/compacted")]
+)
+def test_run_without_compaction_passes_but_names_the_missing_option(option, advice, run):
+    status, report, _ = run([], "--only=kubernetes/create", option)
+    assert status == 0 and advice in report["verdict"] and "cover" not in report["verdict"]
+    assert report["kubernetes_versions"]["1.37"] == "no difference found, but compaction was not tested"
+
+
+def one_response_for_each_event(response, _):
+    return [type(response)(header=response.header, events=[each]) for each in response.events] or None
+
+
+def hide_old_object(response, state):
+    if 0 < state["request"].revision < response.header.revision:
+        del response.kvs[:]
+        response.count = 0
+
+
+def change_last_event(response, state):
+    if response.events:
+        response.events[-1].kv.value = b"other"
+    return one_response_for_each_event(response, state)
+
+
+@pytest.mark.parametrize("bugs", [[], [Bug("Watch.Watch", response=one_response_for_each_event)]])
+def test_true_data_at_a_compacted_revision_is_a_harmless_difference(bugs, run):
+    status, report, output = run([KEEPS_HISTORY, *bugs], *COMPACTION)
+    assert "Missing cancellation of a watcher at a compacted revision" in output
+    assert status == 1 and "harmless" in report["kubernetes_versions"]["1.37"]
+
+
+@pytest.mark.parametrize(
+    "bug", [Bug("KV.Range", response=hide_old_object), Bug("Watch.Watch", response=change_last_event)]
+)
+def test_wrong_data_at_a_compacted_revision_fails_even_if_the_baseline_accepts_kept_history(bug, run, tmp_path):
+    run([KEEPS_HISTORY], *COMPACTION, f"--write-baseline={tmp_path}/b")
+    status, report, output = run([KEEPS_HISTORY, bug], *COMPACTION, f"--baseline={tmp_path}/b")
+    assert status == 1 and "wrong data" in report["kubernetes_versions"]["1.37"] and "harmless" not in output
+
+
+def test_wrong_compaction_error_is_not_called_harmless(run):
+    status, _, output = run([], *COMPACTION, texts={"etcdserver: mvcc: required revision has been compacted": "gone"})
+    assert (
+        status == 1 and "harmless" not in output and "Kubernetes 1.37: the API server does not get the error" in output
+    )
+
+
+def test_wrong_list_in_a_case_for_1_38_affects_both_versions(run):
+    def miscount(response, state):
+        response.count += state["request"].key.startswith(b"/registry/")
+
+    _, report, output = run([Bug("KV.Range", response=miscount)], "--only=kubernetes/without_failure_branch")
+    assert "list can return wrong" in report["kubernetes_versions"]["1.37"] and "only Kubernetes" not in output
+
+
+@pytest.mark.parametrize(
+    ("found", "repeated", "names"),
+    [
+        ("reliable_1_38", "reliable_1_38", "reliable_1_38"),
+        ("reliable_1_38", "", "reliable"),
+        ("reliable_1_38", "reliable_1_38 reliable", "reliable"),
+        ("reliable_1_38", "unique_1_38", "reliable unique"),
+        ("reliable_1_38 reliable", None, "reliable"),
+        ("reliable", None, "reliable"),
+    ],
+)
+def test_violation_names_1_38_only_if_it_recurs_and_spares_the_older_requests(found, repeated, names):
+    def violations(text):
+        return {name: [name] for name in text.split()}
+
+    assert list(confirm_version(violations(found), lambda: violations(repeated))) == names.split()
+
+
+@pytest.mark.all
+def test_wrong_get_in_the_last_part_of_the_stress_test_affects_both_versions(run, monkeypatch):
+    def invent_object(response, state):
+        if not state["request"].range_end and state["request"].key.startswith(b"stress-"):
+            response.kvs.add(key=state["request"].key)
+
+    monkeypatch.setattr("pyetcd.conformance.stress.as_case.SECONDS", 0)
+    status, report, output = run([Bug("KV.Range", response=invent_object)], "--only=concurrent")
+    assert status == 1 and "only Kubernetes" not in output and len(set(report["kubernetes_versions"].values())) == 1
+
+
+@pytest.mark.all
+def test_older_baseline_with_differences_skips_the_new_stress_checks_until_it_is_updated(run, tmp_path, monkeypatch):
+    monkeypatch.setattr("pyetcd.conformance.stress.as_case.SECONDS", 0)
+    bug = Bug("KV.Txn", response=lambda each, _: each.ClearField("responses") if each.succeeded else None)
+    cases, path = ("--only=kubernetes/create", "--only=concurrent"), tmp_path / "baseline"
+    assert "violates well_formed" in run([bug], *cases, f"--write-baseline={path}")[2]
+    path.write_text("\n".join(line for line in path.read_text().splitlines() if "concurrent" not in line))
+    status, report, _ = run([bug], *cases, f"--baseline={path}")
+    assert status == 0 and "update the baseline" in report["verdict"]
+
+
+def test_wrong_response_in_the_middle_of_a_fill_step_fails(run):
+    def lower_revision(response, state):
+        if state["request"].compare[0].key.endswith(b"p1"):
+            response.header.revision = response.responses[0].response_put.header.revision = 1
+
+    status, _, output = run([Bug("KV.Txn", response=lower_revision)], "--only=kubernetes/list_pages")
+    assert status == 1 and "expected an increase by 1" in output
