@@ -20,7 +20,7 @@ class Bug(NamedTuple):
 
     ``request(request)`` and ``response(response, state)`` modify a decoded message. ``response`` can also return a list
     of responses to send instead, in which a status code fails the call. ``state`` lasts for one call, and has the
-    client's latest request. ``denied`` is the response to send instead of a permission error.
+    client's first and latest request. ``denied`` is the response to send instead of a permission error.
     """
 
     rpc: str
@@ -55,6 +55,7 @@ class TamperingHandler(grpc.GenericRpcHandler):  # type: ignore[misc]
             if not bugs:
                 return body
             state["request"], request = rpc.request.FromString(body), rpc.request.FromString(body)
+            state.setdefault("first_request", state["request"])
             for change in filter(None, (bug.request for bug in bugs)):
                 change(request)
             return request.SerializeToString()

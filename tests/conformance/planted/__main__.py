@@ -4,14 +4,18 @@ import argparse
 import io
 import sys
 import tempfile
+from concurrent.futures import ProcessPoolExecutor
 from contextlib import redirect_stderr
+from multiprocessing import get_context
 from pathlib import Path
 
 from tests.compat.replay.replaying import differing_fields, planted, replay
 from tests.conformance.planted.api_server import profile_fields, try_api_server
 from tests.conformance.planted.bugs import BUGS
 from tests.conformance.planted.checkers import conformance, record
+from tests.conformance.planted.field_changes import table, try_change
 
+WORKERS = 4  # Many changes make a test wait for a response.
 HARMLESS = [each.bug for each in BUGS.values() if not each.kubernetes]
 
 
@@ -59,7 +63,23 @@ def api_server(_):
     yield "no-lease-id", bool(problem), problem
 
 
-CHECKERS = {"run": run, "kubernetes": kubernetes, "stress": stress, "replay": replays, "api-server": api_server}
+def fields(_):
+    changes = table()
+    tried = [each for each in changes if not each.is_listed]
+    yield f"{len(changes)} changes", True, f"{len(changes) - len(tried)} are listed in declared.toml"
+    with ProcessPoolExecutor(WORKERS, get_context("spawn")) as pool:
+        for change, problem in zip(tried, pool.map(try_change, tried), strict=True):
+            yield str(change), not problem, problem
+
+
+CHECKERS = {
+    "fields": fields,
+    "run": run,
+    "kubernetes": kubernetes,
+    "stress": stress,
+    "replay": replays,
+    "api-server": api_server,
+}
 
 
 def main():
