@@ -29,6 +29,7 @@ class KubernetesClient(Client):
         self.call("cas", key)
         created = self._mods.get(key, 0)
         self.call("cas", key)
+        self.call("get", key)
         updated, outdated = self._mods.get(key, 0), (("cas", created), ("delete", created))
         for kind, expected in (("cas", 0), ("cas", 0), *outdated, ("delete", updated), *outdated):
             self._mods[key] = expected
