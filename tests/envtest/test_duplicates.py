@@ -88,6 +88,21 @@ def test_rule_reports_only_a_surplus_that_the_cache_never_showed(steps, limit, p
     assert (found and found.time, peak(timeline)) == (position, largest)
 
 
+@pytest.mark.parametrize(
+    ("times", "limit", "is_reported"),
+    [
+        pytest.param([0, 0.02, 0.04, 3.01, 3.05], 3, True, id="batch that the first event triggered"),
+        pytest.param([0, 1, 2, 3.01], 1, True, id="retry that crosses the event"),
+        pytest.param([0, 1, 2, 3.01, 4], 1, False, id="slow timer"),
+        pytest.param([each / 10 for each in range(40)], 2, False, id="fast timer"),
+        pytest.param([0, 3.01], 1, False, id="reaction to the event"),
+    ],
+)
+def test_creation_just_after_the_cache_caught_up_neither_accuses_nor_clears(times, limit, is_reported):
+    steps = [(time + delay, step, "name") for time in times for delay, step in ((0, Step.CREATED), (3, Step.SHOWN))]
+    assert bool(first_duplicate(sorted(steps), limit)) == is_reported
+
+
 def test_report_names_the_objects_their_owner_the_interval_and_the_cache(search):
     result = search(creates(1), creates(3))
     report = """Possible duplicates: pods default/web-*

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from enum import IntEnum
 from typing import NamedTuple
+
+RECONCILE_SECONDS = 0.5
+"""For this long after an event, a creation can still come from a reconciliation that read the cache before it."""
 
 
 class Step(IntEnum):
@@ -31,24 +34,32 @@ class Creation(NamedTuple):
 
 def peak(timeline: Timeline) -> int:
     """Return the largest number of simultaneous members."""
-    return max((each.existing + 1 for each in _creations(timeline)), default=0)
+    largest = existing = 0
+    for _, step, _ in timeline:
+        existing += (step == Step.CREATED) - (step == Step.DELETED)
+        largest = max(largest, existing)
+    return largest
 
 
 def first_duplicate(timeline: Timeline, limit: int) -> Creation | None:
     """Return the first creation that exceeded ``limit`` while the cache showed fewer members."""
     first = None
-    for creation in _creations(timeline):
-        if creation.visible >= limit:
-            return None  # The creator exceeds the limit knowingly, for example on a timer.
-        if first is None and creation.existing >= limit:
-            first = creation
-    return first
-
-
-def _creations(timeline: Timeline) -> Iterator[Creation]:
-    counts = dict.fromkeys(Step, 0)
+    existing = visible = 0
+    caught_up = 0.0  # when the cache reached the limit
     for time, step, name in timeline:
-        if step == Step.CREATED:
-            existing = counts[Step.CREATED] - counts[Step.DELETED]
-            yield Creation(name, time, existing, counts[Step.SHOWN] - counts[Step.HIDDEN])
-        counts[step] += 1
+        match step:
+            case Step.CREATED:
+                if visible >= limit and time - caught_up > RECONCILE_SECONDS:
+                    return None  # The creator exceeds the limit knowingly, for example on a timer.
+                if first is None and visible < limit <= existing:
+                    first = Creation(name, time, existing, visible)
+                existing += 1
+            case Step.DELETED:
+                existing -= 1
+            case Step.SHOWN:
+                visible += 1
+                if visible == limit:
+                    caught_up = time
+            case Step.HIDDEN:
+                visible -= 1
+    return first
