@@ -45,7 +45,7 @@ def _unused_lag(settings: RunSettings, counts: Counts) -> Iterator[str]:
     if not (watched := ", ".join(sorted(counts["watched"]))):
         yield (
             "The lag had no effect, because the suite opened no watch. A test that calls Reconcile with a direct "
-            "client has no cache. Start a manager in the suite."
+            "client has no cache. Check that the suite's setup succeeds and starts a manager."
         )
         return
     for name in settings.resources:

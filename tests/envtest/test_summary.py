@@ -10,8 +10,8 @@ from pyetcd.envtest.summary import summarize
     ("settings", "entries", "reason"),
     [
         (RunSettings(), "", ""),
-        (RunSettings(lag=1), "", "Start a manager"),
-        (RunSettings(lag=1, resources=["pods"]), "", "Start a manager"),
+        (RunSettings(lag=1), "", "starts a manager"),
+        (RunSettings(lag=1, resources=["pods"]), "", "starts a manager"),
         (RunSettings(lag=1), "watched", "watches of pods had no events"),
         (RunSettings(lag=1), "watched delayed", ""),
         (RunSettings(lag=1), "watched uncounted", ""),
