@@ -32,3 +32,16 @@ def test_lag_reveals_the_stale_cache_bug(options):
 def test_corrected_controller_passes_beside_another_package(options):
     status, output = go_test(options, "-run=TestFixedNames|TestWebhook|TestReconciler", ".", "./replicas")
     assert status == 0 and "Ran 2 API servers" in output, output
+
+
+@pytest.mark.parametrize(
+    ("test", "expected", "message"),
+    [
+        ("TestFirstPodWithCachedReads", 1, "Possible duplicates: pods cached/web-*"),
+        ("TestFirstPodWithDirectReads", 0, "Found no duplicates"),
+        ("TestFixedNames", 0, "Skipped the second run"),
+    ],
+)
+def test_search_reports_only_the_bug_although_all_assertions_pass(test, expected, message):
+    status, output = go_test("--find-duplicates", f"-run={test}|TestReconciler", ".", "./replicas")
+    assert status == expected and message in output and "FAIL" not in output, output

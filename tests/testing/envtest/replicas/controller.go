@@ -11,9 +11,11 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// Reconciler creates a second Pod if its cache lacks the first one, unless HasFixedNames is set.
+// Reconciler creates a second Pod if its cache lacks the first one, unless HasFixedNames is set or Pods is a
+// reader without a cache.
 type Reconciler struct {
 	client.Client
+	Pods          client.Reader
 	HasFixedNames bool
 }
 
@@ -24,7 +26,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, request ctrl.Request) (ctrl.
 	}
 	var pods corev1.PodList
 	labels := client.MatchingLabels{"owner": owner.Name}
-	if err := r.List(ctx, &pods, client.InNamespace(owner.Namespace), labels); err != nil {
+	if err := r.Pods.List(ctx, &pods, client.InNamespace(owner.Namespace), labels); err != nil {
 		return ctrl.Result{}, err
 	}
 	if len(pods.Items) > 0 {

@@ -47,6 +47,16 @@ func TestGeneratedNames(t *testing.T) { expectOnePod(t, "generated", false) }
 
 func TestFixedNames(t *testing.T) { expectOnePod(t, "fixed", true) }
 
+func TestFirstPodWithCachedReads(t *testing.T) {
+	checkFirstPod(t, reconcile(t, "cached", &Reconciler{}))
+}
+
+func TestFirstPodWithDirectReads(t *testing.T) {
+	direct, err := client.New(environment.Config, client.Options{})
+	must(t, err)
+	checkFirstPod(t, reconcile(t, "direct", &Reconciler{Pods: direct}))
+}
+
 func TestWebhookSeesAddedUser(t *testing.T) {
 	options := environment.WebhookInstallOptions
 	server := webhook.NewServer(webhook.Options{
@@ -68,12 +78,30 @@ func TestWebhookSeesAddedUser(t *testing.T) {
 }
 
 func expectOnePod(t *testing.T, namespace string, hasFixedNames bool) {
+	if pods := reconcile(t, namespace, &Reconciler{HasFixedNames: hasFixedNames}); len(pods) != 1 {
+		t.Fatalf("expected 1 Pod, found %d", len(pods))
+	}
+}
+
+// checkFirstPod overlooks duplicates, as many real assertions do.
+func checkFirstPod(t *testing.T, pods []corev1.Pod) {
+	if len(pods) == 0 || pods[0].Labels["owner"] != "web" {
+		t.Fatalf("expected a Pod of web, found %v", pods)
+	}
+}
+
+// reconcile runs the controller until a new owner is ready, and returns the Pods.
+func reconcile(t *testing.T, namespace string, reconciler *Reconciler) []corev1.Pod {
 	options := ctrl.Options{Cache: cache.Options{DefaultNamespaces: map[string]cache.Config{namespace: {}}}}
 	options.Metrics.BindAddress = "0"
 	manager, err := ctrl.NewManager(environment.Config, options)
 	must(t, err)
 	builder := ctrl.NewControllerManagedBy(manager).Named(namespace).For(&corev1.ConfigMap{}).Owns(&corev1.Pod{})
-	must(t, builder.Complete(&Reconciler{manager.GetClient(), hasFixedNames}))
+	reconciler.Client = manager.GetClient()
+	if reconciler.Pods == nil {
+		reconciler.Pods = manager.GetCache()
+	}
+	must(t, builder.Complete(reconciler))
 	go manager.Start(t.Context())
 
 	direct, err := client.New(environment.Config, client.Options{})
@@ -87,9 +115,7 @@ func expectOnePod(t *testing.T, namespace string, hasFixedNames bool) {
 	})
 	var pods corev1.PodList
 	must(t, direct.List(t.Context(), &pods, client.InNamespace(namespace)))
-	if len(pods.Items) != 1 {
-		t.Fatalf("expected 1 Pod, found %d", len(pods.Items))
-	}
+	return pods.Items
 }
 
 func eventually(t *testing.T, condition wait.ConditionWithContextFunc) {
