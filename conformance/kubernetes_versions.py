@@ -24,13 +24,15 @@ class Effect(enum.Enum):
     WRONG_READ = "a get or list can return wrong objects, counts or revisions"
     WRONG_HISTORY = "a list or watch at a compacted revision returns wrong data instead of 410 Gone"
     WRONG_EVENTS = "a watch can miss changes or deliver wrong ones"
+    MALFORMED = "responses can have wrong revisions, counts or other fields"
+    ENDED_WATCH = "valid watches are canceled, so caches must list again or stay outdated"
+    CANNOT_COMPACT = "compaction can fail, so the history can grow without limit"
     UNFINISHED = "the effect is unknown, because a test could not finish"
     FAILED_REQUEST = "valid requests fail"
     WRONG_ERROR = "the API server does not get the error that makes a client list again or wait"
     WRONG_LEASE = "objects with a TTL, such as Events, can expire at the wrong time"
     WRONG_PROGRESS = "progress notifications are wrong or missing, so the watch cache can be outdated or repeat events"
-    MALFORMED = "a response has a wrong field"
-    ENDED_WATCH = "a watch can end early, so its client must start again"
+    NO_FUTURE_WATCH = "a watch at a future revision is canceled instead of waiting"
     KEPT_HISTORY = "a list or watch at a compacted revision succeeds, which is harmless because its data was correct"
 
 

@@ -87,6 +87,7 @@ class TrackedWatcher:
     position: WatchPosition
     has_progress_request: bool = False
     cluster_id: int = 0
+    starts_in_future: bool = False
     cancel_reason: str | None = None
 
 
@@ -181,6 +182,7 @@ class WatchStreamChecker:
         if self._requested:
             watcher = self._requested.popleft()
             watcher.position.start = watcher.position.start or response.header.revision + 1
+            watcher.starts_in_future = watcher.position.start > response.header.revision + 1 > 1
             watcher.cluster_id = response.header.cluster_id
             watcher.cancel_reason = response.cancel_reason if response.canceled else None
             if not (is_taken and response.canceled):

@@ -52,6 +52,7 @@ def check_kept_history(result: StepResult, earlier: Sequence[StepResult], runner
         expected = watched = _true_events(options, options.start_revision - mapping.revision, events)
         if bodies and result.step.kind is StepKind.EXPECT:
             bodies = runner.read_more_events(result.step, bodies[0], len(watched.events))
+        runner.read_surplus(result.step)
     else:
         expected = _true_range(cast(rpc.RangeRequest, _request(result.step, mapping)), events)
         if result.method == "KV.RangeStream":

@@ -31,6 +31,7 @@ from .watchers import Watchers, watch_responses
 
 CALL_SECONDS = 20.0
 EXPECT_SECONDS = 10.0
+SURPLUS_SECONDS = 0.2
 REVISION_SECONDS = 2.0  # A cluster without a quorum does not answer.
 _CLIENT_OPTIONS = {"timeout", "gzip", "keepalive"}
 
@@ -154,6 +155,10 @@ class StepRunner:
     def watch_violations(self, step: Step) -> list[Difference]:
         """Return what the checker of the step's stream has found in the latest step."""
         return watchers.differences(differs_already=False) if (watchers := self._watchers.get(step.name)) else []
+
+    def read_surplus(self, step: Step) -> None:
+        """Let the checker of the step's stream see a response that closely follows the last expected one."""
+        self._calls[step.name][0].next(SURPLUS_SECONDS)
 
     def read_more_events(self, step: Step, first: bytes, count: int) -> list[bytes]:
         """Complete the watch response ``first`` from the step's stream, until it has ``count`` events."""

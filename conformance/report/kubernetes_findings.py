@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+from pyetcd.pb.kv_pb2 import Event
+
 from ..execution.kept_history import WRONG_DATA, expects_compaction
+from ..execution.kubernetes_requests_only import COMPACTOR_KEY
 from ..execution.runner import CaseResult
 from ..execution.step_runner import StepResult
 from ..execution.watchers import watch_responses
@@ -14,12 +17,24 @@ from .causes import needs_new_kubernetes
 def findings(result: CaseResult) -> list[Finding]:
     name = result.case.name
     found = [guarantee_finding(each, name) for each in result.violations]
-    for step in result.compared_steps:
-        if step.comparison and not step.comparison.same:
-            found.append(Finding(_effect(step), name, needs_new_kubernetes(result, step)))
+    failed = [step for step in result.compared_steps if step.comparison and not step.comparison.same]
+    if _has_outlived_its_lease(failed):
+        return [Finding(Effect.WRONG_LEASE, name)]
+    found += [Finding(_effect(step), name, needs_new_kubernetes(result, step)) for step in failed]
     if result.error:
         found.append(Finding(Effect.UNFINISHED, name, bool(found) and all(each.is_new for each in found)))
     return found
+
+
+def _has_outlived_its_lease(failed: list[StepResult]) -> bool:
+    """Return whether the only failures are the missing deletion of a leased object, and a read after it."""
+    if [step.method for step in failed] != ["Watch.Watch", "KV.Range"]:
+        return False
+    expected, actual = (
+        [event for each in watch_responses(outcome) for event in each.events]
+        for outcome in (failed[0].step.outcome, failed[0].actual)
+    )
+    return len(expected) == len(actual) + 1 and expected[-1].type == Event.DELETE and bool(expected[-1].prev_kv.lease)
 
 
 def _effect(step: StepResult) -> Effect:
@@ -32,6 +47,8 @@ def _effect(step: StepResult) -> Effect:
     expected, actual = ((each.status.code if each.status else "OK") for each in (step.step.outcome, step.actual))
     if expected != "OK" or expects_compaction(step.step, step.method):
         return Effect.WRONG_READ if actual == "OK" and step.method != "Watch.Watch" else Effect.WRONG_ERROR
+    if COMPACTOR_KEY in step.step.request or (step.method == "KV.Compact" and actual != "OK"):
+        return Effect.CANNOT_COMPACT
     if actual != "OK":
         return Effect.REJECTED_WRITE if step.method == "KV.Txn" else Effect.FAILED_REQUEST
     if step.method == "Watch.Watch":
@@ -44,7 +61,7 @@ def _effect(step: StepResult) -> Effect:
 def _watch_effect(step: StepResult, paths: set[str]) -> Effect:
     expected, actual = watch_responses(step.step.outcome), watch_responses(step.actual)
     if step.has_ended_watcher and not any(each.canceled for each in expected):
-        return Effect.ENDED_WATCH
+        return Effect.NO_FUTURE_WATCH if step.watcher and step.watcher.starts_in_future else Effect.ENDED_WATCH
     if paths == {"progress"} or all(map(is_notification, [*expected, *actual])):
         return Effect.WRONG_PROGRESS
     return Effect.WRONG_EVENTS

@@ -174,6 +174,8 @@ class Report:
             f"Kubernetes {NEW_VERSION}": self.kubernetes and not self.covers_new_kubernetes,
             f"{pluralize(len(skipped), 'skipped case')} ({groups})": len(skipped),
             "locks, elections, authentication, alarms and compaction (see --dedicated-cluster)": may_be_proxy,
+            "the compactor's transaction (use --server)": self.kubernetes
+            and any(result.case.name == "kubernetes/compactor" for result in skipped),
             pluralize(steps, "skipped step"): steps,
             f"the rest of {pluralize(unfinished, 'unfinished case')}": unfinished,
             pluralize(self.unselected, "unselected case"): self.unselected,

@@ -43,7 +43,7 @@ from ..terminal import pluralize, terminal
 from ..wire.client import Credentials, connect, describe_error
 from ..wire.probe_endpoint import ONLY_KUBERNETES, CannotTest, serves_only_kubernetes
 from .conflicts import find_false_conflict
-from .history import Operation, WatchHistory, transaction_keys
+from .history import NEVER, Operation, WatchHistory, Write, transaction_keys
 from .ignored_versions import without_versions
 from .kubernetes_workload import KubernetesClient, WatchCacheClient, kubernetes_watchers
 from .linearizability import locate_violation
@@ -51,7 +51,7 @@ from .paging import PagingClient
 from .races import MAX_ROUNDS, ROUNDS_PER_SECOND, Races, WrongRaceResult
 from .stalled_reader import StalledReader
 from .version_evidence import confirm_version, merge_violations
-from .watch_checker import GUARANTEES, RevisionLog, check_watch, find_log_inconsistency
+from .watch_checker import GUARANTEES, RevisionLog, check_watch, find_log_inconsistency, find_missing_write
 from .workload import (
     CALL_SECONDS,
     LATE_EVENT_SECONDS,
@@ -178,6 +178,7 @@ def _check_workload(
             created.keys.update(stalled.keys)
             log = stalled.fill_backlog(members(), run.log, seconds, run.reader)
             violations = _listed(stalled.check(log, lambda: current_revision(members(), load)))
+            violations |= _later_violations(run, log, races.writes + stalled.writes)
     except WrongRaceResult as wrong:
         violations[EXCLUSIVE] = [str(wrong)]
     except grpc.RpcError as error:
@@ -195,6 +196,16 @@ def _check_workload(
         if errors:
             violations[name] = [f"{text} ({pluralize(count, 'time')})" for text, count in errors.most_common()]
     return run, violations
+
+
+def _later_violations(run: Run, log: RevisionLog, writes: list[Write]) -> dict[str, list[str]]:
+    """Check the revisions of ``writes``, which followed the workload, unless the earlier history is already wrong."""
+    if find_log_inconsistency(run.log, {}, versions=not run.kubernetes):
+        return {}
+    if missing := find_missing_write(log, writes):
+        return {"reliable": [missing]}
+    impossible = find_log_inconsistency(log, {}, versions=not run.kubernetes)
+    return {"log": [impossible]} if impossible else {}
 
 
 def exercised_guarantees(run: Run) -> set[str]:
@@ -381,11 +392,15 @@ def store_violations(run: Run) -> dict[str, list[str]]:
     if impossible := find_log_inconsistency(run.log, {}, versions=not run.kubernetes):
         return {"log": [impossible]}
     history, log = without_versions(run.history, run.log) if run.kubernetes else (run.history, run.log)
-    message, suspects = locate_violation(history, log)
-    if not message and (suspects := [op for op in history if op.revision > run.last][:1]):
-        message = f"{suspects[0]}: a later read returned revision {run.last}"
-    message = message or find_false_conflict(history, log)
-    return {"linearizable" + NEW_GUARANTEE_SUFFIX * any(op.is_new for op in suspects): [message]} if message else {}
+    found = {}
+    message, suspects = locate_violation(history, log, run.last)
+    if any(op.is_new for op in suspects):  # This violation must not hide one of the older requests.
+        found["linearizable" + NEW_GUARANTEE_SUFFIX] = [message]
+        history = [replace(op, result=None, end=NEVER) if op.is_new else op for op in history]
+        message, _ = locate_violation(history, log, run.last)
+    if message := message or find_false_conflict(history, log):
+        found["linearizable"] = [message]
+    return found
 
 
 def watch_violations(run: Run) -> dict[str, list[str]]:

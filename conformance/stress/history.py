@@ -35,6 +35,14 @@ class Pair:
         return f"{format_bytes(self.value)} ({details}{f', lease {self.lease}' if self.lease else ''})"
 
 
+class Write(NamedTuple):
+    """An acknowledged change of one key. ``value`` is None for a deletion."""
+
+    revision: int
+    key: bytes
+    value: bytes | None
+
+
 class Selection(NamedTuple):
     """The part of the workload's keys that a list requests. ``limit`` is 0 for a count, and None for all keys."""
 

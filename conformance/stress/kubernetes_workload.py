@@ -88,11 +88,11 @@ def kubernetes_watchers(load: WorkloadConfig, start: int) -> list[WatchHistory]:
 
     The watchers request progress notifications, and use no filters. Those of Kubernetes 1.38 omit ``prev_kv``.
     """
-    everything, one = (load.prefix, load.range_end), (load.prefix + b"1", b"")
-    kinds = [("all keys", everything, True), ("one key", one, not load.uses_watch_cache)]
-    kinds += [("all keys without prev_kv", everything, False)] * load.uses_watch_cache
+    ranges = {"all keys": (load.prefix, load.range_end), "one key": (load.prefix + b"1", b"")}
+    forms = {"": True, " without prev_kv": False} if load.uses_watch_cache else {"": True}
     return [
-        WatchHistory(name + suffix, key, end, start, prev_kv=prev_kv, progress_notify=True, kubernetes=True)
-        for name, (key, end), prev_kv in kinds
+        WatchHistory(name + form + suffix, key, end, start, prev_kv, progress_notify=True, kubernetes=True)
+        for form, prev_kv in forms.items()
+        for name, (key, end) in ranges.items()
         for suffix in ("", ", reconnecting")
     ]

@@ -26,13 +26,18 @@ def find_violation(history: list[Operation], log: RevisionLog) -> str:
     return locate_violation(history, log)[0]
 
 
-def locate_violation(history: list[Operation], log: RevisionLog) -> tuple[str, list[Operation]]:
-    """Return the description from ``find_violation``, and the operations whose responses can be the wrong ones."""
+def locate_violation(history: list[Operation], log: RevisionLog, last: float = NEVER) -> tuple[str, list[Operation]]:
+    """Return the description from ``find_violation``, and the operations whose responses can be the wrong ones.
+
+    ``last`` is the revision of a read after all operations.
+    """
     by_revision, unknown_writes = _group_by_revision(history), _UnknownWrites(history)
     state: dict[bytes, Pair] = {}
     latest = Operation(0, -NEVER, NEVER, "get")
     for revision in sorted({*by_revision, *log}):
         at_revision = by_revision.get(revision, [])
+        if at_revision and revision > last:
+            return f"{at_revision[0]}: a later read returned revision {last}", at_revision[:1]
         if len(at_revision) > 1 and at_revision[1].has_written:
             return f"{at_revision[0]} and {at_revision[1]} both created that revision", at_revision[:2]
         for event in log.get(revision, ()):
@@ -41,7 +46,8 @@ def locate_violation(history: list[Operation], log: RevisionLog) -> tuple[str, l
                 if writer is None:
                     senders = [op for op in history if event.pair and op.value == event.pair.value]
                     return f"{event} matches no client request", senders
-                if writer.kind == "cas" and writer.expected != (old.mod if (old := state.get(event.key)) else 0):
+                previous = old.mod if (old := state.get(event.key)) else 0
+                if writer.kind == "cas" and not writer.is_new and writer.expected != previous:
                     return f"{writer} was applied although its comparison was false", [writer]
                 at_revision = [writer, *at_revision]
         before, state = state, _apply_events(state, log.get(revision, ()))

@@ -34,7 +34,10 @@ class PagingClient(Client):
             ("Range", {**pinned, "key": self._keys[0] + b"\0", "limit": 2}),
             ("Range", {"count_only": True}),
             ("Range", {"keys_only": True}),
+            ("Range", {**pinned, "key": self._random.choice(self._keys), "range_end": b"", "limit": 1}),
             ("RangeStream", {}),
+            ("RangeStream", {"limit": 2}),
+            ("RangeStream", {**pinned, "key": self._keys[0] + b"\0", "limit": 2}),
         ]
         return lists if self._load.checks_all_fields else lists[:1]
 
@@ -51,6 +54,8 @@ class PagingClient(Client):
         selection = Selection(request.key, 0 if request.count_only else request.limit or None, request.keys_only)
         revision = request.revision or response.header.revision
         listed = replace(op, selection=selection, result=(revision, pairs, response.count))
+        if not request.range_end:
+            listed = replace(op, kind="get", key=request.key, result=(revision, pairs[0][1] if pairs else None))
         if not request.revision:
             return [listed]
         # The data is older than the call, but the header has the current revision.

@@ -6,7 +6,6 @@ import threading
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
-from itertools import pairwise
 from typing import Any
 
 import grpc
@@ -18,7 +17,7 @@ from ..case_format.schema import rpc_for
 from ..response_checker import ResponseChecker
 from ..targets.external.created_resources import CreatedResources
 from ..wire.client import Credentials
-from .history import Pair
+from .history import Pair, Write
 from .workload import FailoverClient, WorkloadConfig, to_pair
 
 ROUNDS_PER_SECOND, MAX_ROUNDS, MAX_RACERS = 6, 200, 6
@@ -49,6 +48,7 @@ class Races:
             FailoverClient(addresses, credentials, number, checker=checker) for number in range(self._count)
         ]
         self._pool = ThreadPoolExecutor(self._count)
+        self.writes: list[Write] = []  # of the keys that watchers receive
         self._revision = 0  # the highest revision in the responses so far
 
     def close(self) -> None:
@@ -98,6 +98,7 @@ class Races:
         if len(set(leases) - {0}) < len(ttls) or [each.TTL for each in grants if not each.error] != ttls:
             found = "; ".join(f"ID {each.ID} with TTL {each.TTL} {each.error}".strip() for each in grants)
             raise WrongRaceResult(f"simultaneous grants with the TTLs {ttls} returned {found}")
+        self._created.unnamed_leases.subtract(ttls)
         keys = [self._load.prefix[:-1] + b"-leased/%d.%d" % (self._rounds, each) for each in range(self._count)]
         self._created.keys.update(keys)
         puts = [rpc.PutRequest(key=key, value=key, lease=lease) for key, lease in zip(keys, leases, strict=True)]
@@ -115,7 +116,8 @@ class Races:
         puts.sort(key=lambda each: each.header.revision)
         if (versions := [each.prev_kv.version for each in puts]) != list(range(self._count)):
             raise WrongRaceResult(f"simultaneous puts of {key.decode()} replaced the versions {versions}")
-        if any(new.prev_kv.mod_revision != old.header.revision for old, new in pairwise(puts)):
+        pairs = [Pair(b"", puts[0].header.revision, each.header.revision, at) for at, each in enumerate(puts[:-1], 1)]
+        if [to_pair(each.prev_kv) for each in puts[1:]] != pairs and self._load.checks_all_fields:
             raise WrongRaceResult(f"simultaneous puts of {key.decode()} did not return each other as prev_kv")
         deletes = self._race([("KV.DeleteRange", rpc.DeleteRangeRequest(key=key))] * self._count)
         _only_winner(f"deletes of {key.decode()}", [each.deleted for each in deletes])
@@ -123,7 +125,10 @@ class Races:
     def _leases(self, key: bytes, lease: int) -> None:
         self._created.leases.add(lease)
         grant: Request = "Lease.LeaseGrant", rpc.LeaseGrantRequest(ID=lease, TTL=TTL)
-        _only_winner(f"grants of lease {lease}", self._race([grant] * self._count, "lease already exists"))
+        grants = self._race([grant] * self._count, "lease already exists")
+        won = grants[_only_winner(f"grants of lease {lease}", grants)]
+        if (found := (won.ID, won.TTL, won.error)) != (lease, TTL, "") and self._load.checks_all_fields:
+            raise WrongRaceResult(f"the grant of lease {lease} with TTL {TTL} returned this ID, TTL and error: {found}")
         revoke: Request = "Lease.LeaseRevoke", rpc.LeaseRevokeRequest(ID=lease)
         put: Request = "KV.Put", rpc.PutRequest(key=key, lease=lease)
         responses = self._race([put if at % 2 else revoke for at in range(self._count)], "lease not found")
@@ -140,11 +145,7 @@ class Races:
         """Check that each write has a new revision of its own, and that no read is older than an earlier response."""
         writes, reads = [], []
         for each in responses:
-            if (
-                isinstance(each, rpc.PutResponse)
-                or getattr(each, "succeeded", False)
-                or getattr(each, "deleted", False)
-            ):
+            if _has_written(each):
                 writes.append(each.header.revision)
             elif isinstance(each, rpc.RangeResponse if self._load.kubernetes else READS):
                 reads.append(each.header.revision)
@@ -173,7 +174,19 @@ class Races:
         finally:
             start.set()
         self._check_revisions(received := list(responses))
+        writes = (_write(sent, got) for (_, sent), got in zip(requests, received, strict=True) if _has_written(got))
+        self.writes += (each for each in writes if each.key.startswith(self._load.prefix))
         return received
+
+
+def _has_written(response: Any) -> bool:
+    return isinstance(response, rpc.PutResponse) or any(getattr(response, each, 0) for each in ("succeeded", "deleted"))
+
+
+def _write(request: Any, response: Any) -> Write:
+    if isinstance(request, rpc.TxnRequest):
+        request = request.success[0].ListFields()[0][1]
+    return Write(response.header.revision, request.key, getattr(request, "value", None))
 
 
 def _only_winner(what: str, results: Sequence[object]) -> int:

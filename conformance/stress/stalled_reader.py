@@ -16,7 +16,7 @@ from ..case_format.schema import rpc_for
 from ..watch_stream_checker import WatchStreamChecker
 from ..wire.client import Call, decode
 from ..wire.pending_watch_responses import PROGRESS
-from .history import ObservedEvent, ObservedResponse, WatchHistory
+from .history import ObservedEvent, ObservedResponse, WatchHistory, Write
 from .races import WrongRaceResult
 from .watch_checker import RevisionLog, check_watch
 from .workload import CALL_SECONDS, FailoverClient, WorkloadConfig, read_log, to_observed_event
@@ -35,7 +35,7 @@ class StalledReader:
     def __init__(self, connection: FailoverClient, load: WorkloadConfig, start: int) -> None:
         self._connection, self._checker = connection, WatchStreamChecker(load.kubernetes)
         self._load = load
-        self._violations: dict[str, str] = {}
+        self.writes: list[Write] = []
         self.keys = [load.prefix + b"backlog/%d" % number for number in range(WRITERS)]
         self._watch = WatchHistory("stalled reader", load.prefix, load.range_end, start, prev_kv=True)
         self._call = Call(connection.channel, rpc_for("Watch.Watch"), None, [], None, gzip=False, paused=True)
@@ -61,8 +61,6 @@ class StalledReader:
         """
         missing = min(MIN_REVISIONS, int(seconds * REVISIONS_PER_SECOND)) - len(log)
 
-        written: list[tuple[int, bytes]] = []
-
         def write(key: bytes) -> int:
             put = RequestOp(request_put={"key": key, "value": VALUE})
             revision = 0
@@ -72,17 +70,13 @@ class StalledReader:
                     raise WrongRaceResult(
                         f"the only writer of {key.decode()} got a conflict at mod revision {revision}"
                     )
-                written.append((revision := response.header.revision, key))
+                self.writes.append(Write(revision := response.header.revision, key, VALUE))
             return revision
 
         with closing(writer), ThreadPoolExecutor(WRITERS) as pool:
             revision = max(pool.map(write, self.keys))
             time.sleep(IDLE_SECONDS)
-            later = read_log(writer, self._load, max(log, default=self._watch.start - 1) + 1, revision, reader)
-        for revision, key in written:
-            if [(event.key, event.pair and event.pair.value) for event in later.get(revision, ())] != [(key, VALUE)]:
-                self._violations["reliable"] = f"the history lacks the write of {key.decode()} at revision {revision}"
-        return log | later
+            return log | read_log(writer, self._load, max(log, default=self._watch.start - 1) + 1, revision, reader)
 
     def check(self, log: RevisionLog, current_revision: Callable[[], int] | None = None) -> dict[str, str]:
         """Read the backlog, and return the violations by guarantee. Raises grpc.RpcError for a malformed response."""
@@ -92,7 +86,7 @@ class StalledReader:
         received = self._read(last)
         if current_revision:
             self._checker.check_store_revision(current_revision())
-        violations = self._violations | {rule.guarantee: text for rule, text in self._checker.violations.items()}
+        violations = {rule.guarantee: text for rule, text in self._checker.violations.items()}
         if self._checker.unanswered and not (self._call.ended or violations):
             violations["reliable"] = f"{self._checker.unanswered} of {WATCHERS} create requests got no response"
         for watch_id, watcher in self._checker.by_id.items():

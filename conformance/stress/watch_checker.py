@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from ..watch_stream_checker import STALE_PROGRESS, Violation, WatchPosition
-from .history import ObservedEvent, Pair, WatchHistory
+from .history import ObservedEvent, Pair, WatchHistory, Write, format_bytes
 
 RevisionLog = dict[int, tuple[ObservedEvent, ...]]
 """The changes by revision, in order of sub-revision."""
@@ -134,6 +134,15 @@ def _check_gaps(
             violations.setdefault(
                 "resumable" if watch.resumed else "reliable", f"revision {revision} was not delivered"
             )
+
+
+def find_missing_write(log: RevisionLog, writes: list[Write]) -> str:
+    """Describe the first write whose revision does not have exactly its event, or return an empty string."""
+    for revision, key, value in writes:
+        if [(event.key, event.pair and event.pair.value) for event in log.get(revision, ())] != [(key, value)]:
+            kind = "delete" if value is None else "put"
+            return f"a watch did not deliver the acknowledged {kind} of {format_bytes(key)} at revision {revision}"
+    return ""
 
 
 def find_log_inconsistency(log: RevisionLog, base: dict[bytes, Pair], *, versions: bool = True) -> str:

@@ -3,12 +3,14 @@
 from contextlib import closing
 
 import pytest
-from pyetcd.conformance.stress.command import Run, store_violations
+from pyetcd.conformance.stress.command import Run, store_violations, write_marker
 from pyetcd.conformance.stress.history import CONFLICT, ObservedEvent, Operation, Pair
 from pyetcd.conformance.stress.kubernetes_workload import KubernetesClient
-from pyetcd.conformance.stress.races import WrongRaceResult
+from pyetcd.conformance.stress.races import Races, WrongRaceResult
 from pyetcd.conformance.stress.stalled_reader import StalledReader
-from pyetcd.conformance.stress.workload import FailoverClient, WorkloadConfig, log_reader
+from pyetcd.conformance.stress.watch_checker import find_missing_write
+from pyetcd.conformance.stress.workload import FailoverClient, WorkloadConfig, log_reader, read_log
+from pyetcd.conformance.targets.external.created_resources import CreatedResources
 
 from pyetcd.testing import Etcd
 from tests.conformance.tampering_proxy import Bug, tampering_proxy
@@ -72,3 +74,20 @@ def test_conflict_while_filling_the_backlog_is_a_violation(always_conflicts):
     load = WorkloadConfig()
     with closing(StalledReader(FailoverClient(always_conflicts), load, 2)) as reader, pytest.raises(WrongRaceResult):
         reader.fill_backlog(FailoverClient(always_conflicts), {}, 0, log_reader(load))
+
+
+def test_wrong_conflict_of_a_new_request_does_not_hide_that_of_an_older_one():
+    new = Operation(1, 13, 14, "cas", b"k", expected=2, result=(2, False), is_new=True)
+    older = Operation(1, 33, 40, CONFLICT, b"k", result=(0,))
+    assert violations(deletion(), new) == ["linearizable_1_38"]
+    assert violations(deletion(), new, older) == ["linearizable_1_38", "linearizable"]
+
+
+def test_races_leave_no_unnamed_lease_for_the_cleanup_and_require_an_event_for_each_write():
+    load, created = WorkloadConfig(clients=2), CreatedResources()
+    with Etcd() as etcd, closing(Races([etcd.endpoint], None, load, created)) as races:
+        races.run_round()
+        log = read_log(FailoverClient([etcd.endpoint]), load, 2, write_marker(FailoverClient([etcd.endpoint]), load))
+    assert not +created.unnamed_leases and not find_missing_write(log, races.writes)
+    del log[4]
+    assert "delete of 'stress/race0' at revision 4" in find_missing_write(log, races.writes)

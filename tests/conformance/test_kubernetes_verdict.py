@@ -7,6 +7,7 @@ from pyetcd.conformance.cli import main
 from pyetcd.conformance.stress.version_evidence import confirm_version
 
 from pyetcd.testing import Etcd
+from tests.conformance.planted.bugs import BUGS
 from tests.conformance.tampering_proxy import Bug, tampering_proxy
 
 KEEPS_HISTORY = Bug("KV.Compact", lambda request: setattr(request, "revision", 1))
@@ -76,6 +77,12 @@ def test_wrong_data_at_a_compacted_revision_fails_even_if_the_baseline_accepts_k
     run([KEEPS_HISTORY], *COMPACTION, f"--write-baseline={tmp_path}/b")
     status, report, output = run([KEEPS_HISTORY, bug], *COMPACTION, f"--baseline={tmp_path}/b")
     assert status == 1 and "wrong data" in report["kubernetes_versions"]["1.37"] and "harmless" not in output
+
+
+def test_history_that_arrives_twice_at_a_compacted_revision_is_not_called_harmless(run, monkeypatch):
+    monkeypatch.setattr("pyetcd.conformance.execution.step_runner.SURPLUS_SECONDS", 60)
+    status, _, output = run([KEEPS_HISTORY, BUGS["repeated-events"].bug], *COMPACTION)
+    assert status == 1 and "harmless" not in output
 
 
 def test_wrong_compaction_error_is_not_called_harmless(run):
