@@ -49,6 +49,7 @@ class Selection(NamedTuple):
     first_key: bytes = b""
     limit: int | None = None
     keys_only: bool = False
+    is_streamed: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,6 +100,8 @@ class Operation:
         what = "all keys" if self.kind == "list" else format_bytes(self.key)
         if self.selection and self.selection.limit is not None:
             what = "a page" if self.selection.limit else "the number of keys"
+        if self.selection and self.selection.is_streamed:
+            what += " with RangeStream"
         response = f"response at revision {self.result[0]}" if self.result else "no response"
         result = f" with {self.result[1]}" if self.result and len(self.result) > 1 and self.kind != "list" else ""
         return f"client {self.client}'s {self.kind} of {what} ({response}{result})"

@@ -51,7 +51,8 @@ class PagingClient(Client):
         if is_first_page:
             self._page_revision = response.header.revision
         pairs = tuple((kv.key, to_pair(kv)) for kv in response.kvs)
-        selection = Selection(request.key, 0 if request.count_only else request.limit or None, request.keys_only)
+        limit = 0 if request.count_only else request.limit or None
+        selection = Selection(request.key, limit, request.keys_only, is_streamed=method == "RangeStream")
         revision = request.revision or response.header.revision
         listed = replace(op, selection=selection, result=(revision, pairs, response.count))
         if not request.range_end:
