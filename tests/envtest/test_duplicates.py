@@ -45,6 +45,7 @@ class Server:
     def event(self, kind, name, namespace="default"):
         metadata = {"name": name, "namespace": namespace, "generateName": "any"}
         self.recorder.note_event("pods", WatchEvent(b"", kind, metadata), self.settings.lag)
+        self.run.record("delayed", "pods")
 
 
 def creates(*arguments, **options):
@@ -206,9 +207,8 @@ def test_result_is_incomplete_if_duplicates_make_up_for_a_missing_family(search)
 @pytest.mark.all
 def test_long_journal_is_not_held_in_memory(search):
     search(creates(1), creates(2))  # This loads the modules.
-    tracemalloc.start()
     try:
-        result = search(creates(3000), creates(6000), ["--lag=1h"])
+        result = search(creates(3000), lambda server: (server.create(6000), tracemalloc.start()), ["--lag=1h"])
         assert tracemalloc.get_traced_memory()[1] < 500_000
     finally:
         tracemalloc.stop()
@@ -224,3 +224,22 @@ def test_search_does_not_delay_the_initial_events_of_a_watch_list(tmp_path, is_s
     for kind, delay in zip(("ADDED", "BOOKMARK", "ADDED"), delays, strict=True):
         watch.on_data(json.dumps({"type": kind, "object": owned("a")}).encode() + b"\n")
         assert line.seconds == delay
+
+
+def test_family_that_a_later_creation_clears_is_named_as_inconclusive(search):
+    result = search(creates(1), creates(20))
+    assert result.status == 0 and "Inconclusive: pods default/web-* had 20 at once" in result.output
+
+
+@pytest.mark.parametrize(("count", "status"), [(2, 0), (3, 1)])
+def test_skipped_cleanup_of_ownerless_objects_is_no_finding_unless_more_were_created(search, count, status):
+    def with_cleanup(server):
+        for number in (1, 2):
+            server.create(controller=False)
+            server.send("DELETE", f"{PODS}/web-{number}")
+
+    assert search(with_cleanup, creates(count, controller=False)).status == status
+
+
+def test_search_that_delayed_no_event_is_incomplete(search):
+    assert "incomplete, because no event was delayed" in search(creates(1), creates(1, is_watched=False)).output

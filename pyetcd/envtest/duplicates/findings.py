@@ -19,6 +19,7 @@ class Finding(NamedTuple):
     peak: int
     creation: Creation
     siblings: list[tuple[str, float]]
+    doubt: str  # why the family does not count as possible duplicates, if there is a reason
 
     @property
     def title(self) -> str:
@@ -43,9 +44,16 @@ class Finding(NamedTuple):
 
 def findings(baseline: History, lagged: History) -> Iterator[Finding]:
     for family in lagged.families():
-        if (limit := baseline.limit(family)) and (creation := first_duplicate(lagged.timeline(family), limit)):
+        if (limit := baseline.limit(family)) and (
+            creation := first_duplicate(lagged.timeline(family), limit, can_clear=False)
+        ):
             siblings = lagged.siblings(family, creation, NAMED_SIBLINGS)
-            yield Finding(family, limit, peak(lagged.timeline(family)), creation, siblings)
+            doubt = ""
+            if not first_duplicate(lagged.timeline(family), limit):
+                doubt = "One was created while the cache showed enough, as for a timer or a replacement."
+            elif not family.owner_uid and baseline.always_has_size(family, lagged.size(family)):
+                doubt = "Both runs created the same number, so the lag may only have delayed their deletion."
+            yield Finding(family, limit, peak(lagged.timeline(family)), creation, siblings, doubt)
 
 
 def shortfalls(baseline: History, lagged: History) -> Iterator[str]:

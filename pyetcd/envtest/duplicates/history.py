@@ -36,8 +36,9 @@ _SCHEMA = f"""
     PRAGMA temp_store = FILE;
     CREATE TABLE members ({_FAMILY}, name, created, PRIMARY KEY ({_FAMILY}, name)) WITHOUT ROWID;
     CREATE TABLE steps ({_MEMBER}, step, time, PRIMARY KEY ({_MEMBER}, step)) WITHOUT ROWID;
-    CREATE TABLE peaks (resource, owner_kind, prefix, peak);
+    CREATE TABLE peaks (resource, owner_kind, prefix, peak, size);
     CREATE INDEX peaks_by_prefix ON peaks (resource, owner_kind, prefix, peak);
+    CREATE INDEX sizes_by_prefix ON peaks (resource, owner_kind, prefix, size);
     CREATE INDEX peaks_by_kind ON peaks (resource, owner_kind, peak);
 """
 
@@ -58,8 +59,8 @@ class History:
         for step in (Step.CREATED, Step.SHOWN):  # An object that no watch withheld is visible from its creation.
             execute(f"INSERT OR IGNORE INTO steps SELECT {_MEMBER}, ?, created FROM members", [step])
         for each in self.families():
-            row = each.resource, each.owner_kind, each.prefix, peak(self.timeline(each))
-            execute("INSERT INTO peaks VALUES (?, ?, ?, ?)", row)
+            row = each.resource, each.owner_kind, each.prefix, peak(self.timeline(each)), self.size(each)
+            execute("INSERT INTO peaks VALUES (?, ?, ?, ?, ?)", row)
 
     def close(self) -> None:
         self._database.close()
@@ -78,6 +79,18 @@ class History:
         kind = family.resource, family.owner_kind
         (known,) = self._database.execute(f"{query} AND prefix = ?", (*kind, family.prefix)).fetchone()
         return int(known or self._database.execute(query, kind).fetchone()[0] or 0)  # A prefix can be random.
+
+    def size(self, family: Family) -> int:
+        """Return the number of members that were ever created."""
+        query = f"SELECT count(*) FROM members WHERE ({_FAMILY}) = ({_FAMILY_VALUES})"
+        return int(self._database.execute(query, family).fetchone()[0])
+
+    def always_has_size(self, family: Family, size: int) -> bool:
+        """Return whether this run has families with the prefix of another run's family, and all have ``size``."""
+        similar = "FROM peaks WHERE resource = ? AND owner_kind = ? AND prefix = ?"
+        query = f"SELECT (SELECT min(size) {similar}), (SELECT max(size) {similar})"  # Each is one index lookup.
+        sizes = self._database.execute(query, (family.resource, family.owner_kind, family.prefix) * 2).fetchone()
+        return bool(sizes == (size, size))
 
     def siblings(self, family: Family, creation: Creation, count: int) -> list[tuple[str, float]]:
         """Return the names and creation times of the newest ``count`` members that existed at ``creation``."""

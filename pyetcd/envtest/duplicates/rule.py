@@ -41,7 +41,7 @@ def peak(timeline: Timeline) -> int:
     return largest
 
 
-def first_duplicate(timeline: Timeline, limit: int) -> Creation | None:
+def first_duplicate(timeline: Timeline, limit: int, *, can_clear: bool = True) -> Creation | None:
     """Return the first creation that exceeded ``limit`` while the cache showed fewer members."""
     first = None
     existing = visible = 0
@@ -49,7 +49,7 @@ def first_duplicate(timeline: Timeline, limit: int) -> Creation | None:
     for time, step, name in timeline:
         match step:
             case Step.CREATED:
-                if visible >= limit and time - caught_up > RECONCILE_SECONDS:
+                if can_clear and visible >= limit and time - caught_up > RECONCILE_SECONDS:
                     return None  # The creator exceeds the limit knowingly, for example on a timer.
                 if first is None and visible < limit <= existing:
                     first = Creation(name, time, existing, visible)

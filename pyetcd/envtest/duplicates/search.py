@@ -43,6 +43,8 @@ def find_duplicates(command: Sequence[str], settings: RunSettings, accepted: Seq
         if second.status:
             report(f"The command exited with status {second.status} under the lag. That is not a finding.")
         has_findings = _report_result(baseline, stack.enter_context(closing(History(second.directory))), accepted)
+        if not (has_findings or any(kind == "delayed" for kind, _, _ in second.directory.entries())):
+            report("The result is incomplete, because no event was delayed. See the warning above.")
         if has_findings:
             report(f"To repeat the search, run: {_repeat_command(command, settings, accepted)}")
         return int(has_findings)
@@ -53,6 +55,9 @@ def _report_result(baseline: History, lagged: History, accepted: Sequence[str]) 
     for finding in findings(baseline, lagged):
         if any(fnmatchcase(finding.family.prefix, each) for each in accepted):
             report(f"Accepted by --accept-prefix: {finding.title}")
+        elif finding.doubt:
+            counts = f"{finding.peak} at once with lag, {finding.limit} without"
+            report(f"Inconclusive: {finding.title} had {counts}. {finding.doubt}")
         else:
             count += 1
             report(finding.describe())
