@@ -171,6 +171,7 @@ class ClusterIsolation:
         if self._redirected_tests:
             heading = (
                 "pyetcd: these tests were redirected to a control plane that they did not request. "
+                "If none needs a cluster, set control_plane_isolation = true. "
                 "If they need your cluster, run them separately:"
             )
             terminalreporter.write_line("\n  ".join([heading, *sorted(self._redirected_tests)]), yellow=True)
