@@ -23,10 +23,11 @@ from ..case_format.text_format import MEMBER_ID
 from ..wire.client import Credentials, ResponseT, close_channel, connect
 from ..wire.probe_endpoint import call_rpc
 from .cleanup import ROOT_PASSWORD, root_token
+from .server_process import START_SECONDS
 
 ELECTION = ("--heartbeat-interval=200", "--election-timeout=2000")
 """Long timeouts, so that a busy machine does not cause elections."""
-READY_SECONDS, AGREE_SECONDS, POLL_SECONDS = 120.0, 60.0, 0.05
+AGREE_SECONDS, POLL_SECONDS = 60.0, 0.05
 CONNECTED_SECONDS = 7.0
 """The wait between a start and a membership change. etcd considers a member connected only after five seconds."""
 MEMBER_STEP_KINDS = (StepKind.KILL, StepKind.START, StepKind.LEAD)
@@ -84,7 +85,7 @@ class ClusterSession:
 
     def _start_all(self) -> None:
         with ThreadPoolExecutor() as pool:
-            list(pool.map(lambda member: member.start(READY_SECONDS), self._members))
+            list(pool.map(lambda member: member.start(START_SECONDS), self._members))
         self._started = time.monotonic()
 
     def _map_members(self) -> IdMapping:
@@ -153,7 +154,7 @@ class ClusterSession:
         if step.kind is StepKind.LEAD:
             self._make_leader(step.member)
         elif step.kind is StepKind.START and member.process is None:
-            member.start(READY_SECONDS)
+            member.start(START_SECONDS)
             self._started = time.monotonic()
         elif step.kind is StepKind.KILL and len(self._running()) == len(self._members):
             # Kill only one member at a time. A second kill could cost the quorum, and a differential test cannot
