@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pyetcd.envtest.delay_line import DelayLine
-from pyetcd.envtest.duplicates.recorder import Recorder, request_readable_response
+from pyetcd.envtest.duplicates.recorder import ObjectRecorder, request_readable_response
 from pyetcd.envtest.run_directory import RunDirectory, RunSettings
 from pyetcd.envtest.selection import Selection
 from pyetcd.testing.kubernetes.exploration.watch_stream import WatchStream
@@ -13,7 +13,7 @@ from pyetcd.testing.kubernetes.proxy.request import Headers, Request
 
 class Lag:
     def __init__(
-        self, settings: RunSettings, run: RunDirectory, selection: Selection, recorder: Recorder | None
+        self, settings: RunSettings, run: RunDirectory, selection: Selection, recorder: ObjectRecorder | None
     ) -> None:
         self._settings = settings
         self._run = run
@@ -34,7 +34,7 @@ class Lag:
 
 class _Watch(Exchange):
     def __init__(
-        self, request: Request, seconds: float, line: DelayLine, run: RunDirectory, recorder: Recorder | None
+        self, request: Request, seconds: float, line: DelayLine, run: RunDirectory, recorder: ObjectRecorder | None
     ) -> None:
         self._seconds = seconds
         self._resource = request.resource

@@ -12,7 +12,7 @@ from twisted.internet.error import CannotListenError
 
 from pyetcd.envtest.api_server import APIServer
 from pyetcd.envtest.delay_line import DelayLine
-from pyetcd.envtest.duplicates.recorder import Recorder
+from pyetcd.envtest.duplicates.recorder import ObjectRecorder
 from pyetcd.envtest.lag import Lag
 from pyetcd.envtest.lost_responses import LostResponses
 from pyetcd.envtest.run_directory import RunDirectory, RunSettings
@@ -27,7 +27,9 @@ from pyetcd.transport.net.tls_transport import TLSTransport
 
 
 class FaultProxy(TLSProxy):
-    def __init__(self, server: APIServer, lag: Lag | None, losses: LostResponses, recorder: Recorder | None) -> None:
+    def __init__(
+        self, server: APIServer, lag: Lag | None, losses: LostResponses, recorder: ObjectRecorder | None
+    ) -> None:
         super().__init__()
         self._server = server
         self._lag = lag
@@ -69,7 +71,7 @@ def running_proxy(server: APIServer, settings: RunSettings, run: RunDirectory) -
     with closing(BackgroundLoop("proxy")) as loop:
         selection, recorder = Selection(server, loop.reactor), None
         if settings.finds_duplicates:
-            recorder = Recorder(run, server.folder.name, settings.current_package(), time.monotonic)
+            recorder = ObjectRecorder(run, server.folder.name, settings.current_package(), time.monotonic)
         lag = Lag(settings, run, selection, recorder) if settings.lag or recorder else None
         proxy = FaultProxy(server, lag, LostResponses(settings, run, selection), recorder)
 

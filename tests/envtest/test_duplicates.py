@@ -9,7 +9,7 @@ import pytest
 
 from pyetcd.cli.main import main
 from pyetcd.envtest import single_run
-from pyetcd.envtest.duplicates.recorder import Recorder
+from pyetcd.envtest.duplicates.recorder import ObjectRecorder
 from pyetcd.envtest.duplicates.rule import Step, first_duplicate, peak
 from pyetcd.envtest.lag import Lag
 from pyetcd.envtest.run_directory import RunDirectory, RunSettings
@@ -26,7 +26,7 @@ class Server:
 
     def __init__(self, run, name="server"):
         self.run, self.settings, self.now, self.count = run, run.read_settings(), 0.0, 0
-        self.recorder = Recorder(run, name, "controllers", lambda: self.now)
+        self.recorder = ObjectRecorder(run, name, "controllers", lambda: self.now)
 
     def send(self, method, path, body=None, response=None, status=201):
         self.now += 0.25
@@ -218,7 +218,7 @@ def test_long_journal_is_not_held_in_memory(search):
 @pytest.mark.parametrize(("is_search", "delays"), [(True, [0, 0, 3]), (False, [3, 3, 3])])
 def test_search_does_not_delay_the_initial_events_of_a_watch_list(tmp_path, is_search, delays):
     run, line = RunDirectory(tmp_path), SimpleNamespace(seconds=0)
-    lag = Lag(RunSettings(lag=3), run, None, Recorder(run, "", "", float) if is_search else None)
+    lag = Lag(RunSettings(lag=3), run, None, ObjectRecorder(run, "", "", float) if is_search else None)
     watch = lag.intercept(Request("GET", f"{PODS}?watch=true&sendInitialEvents=true", [], b""), line)
     watch.on_headers(200, [(b"content-type", b"application/json")])
     for kind, delay in zip(("ADDED", "BOOKMARK", "ADDED"), delays, strict=True):

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from pyetcd.command_line.plurals import pluralize
-from pyetcd.envtest.duplicates.history import Family, History, Total
+from pyetcd.envtest.duplicates.history import Family, RunHistory, Total
 from pyetcd.envtest.duplicates.rule import Creation, first_duplicate, peak
 
 NAMED_SIBLINGS = 5
@@ -42,7 +42,7 @@ class Finding(NamedTuple):
         return "\n  ".join(lines)
 
 
-def findings(baseline: History, lagged: History) -> Iterator[Finding]:
+def findings(baseline: RunHistory, lagged: RunHistory) -> Iterator[Finding]:
     for family in lagged.families():
         if (limit := baseline.limit(family)) and (
             creation := first_duplicate(lagged.timeline(family), limit, can_clear=False)
@@ -56,7 +56,7 @@ def findings(baseline: History, lagged: History) -> Iterator[Finding]:
             yield Finding(family, limit, peak(lagged.timeline(family)), creation, siblings, doubt)
 
 
-def shortfalls(baseline: History, lagged: History) -> Iterator[str]:
+def shortfalls(baseline: RunHistory, lagged: RunHistory) -> Iterator[str]:
     """Describe what the run with lag did not create."""
     totals = lagged.totals()
     for (resource, kind), before in baseline.totals().items():

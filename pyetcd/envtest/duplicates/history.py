@@ -43,7 +43,7 @@ _SCHEMA = f"""
 """
 
 
-class History:
+class RunHistory:
     """The objects with generated names of a finished run."""
 
     def __init__(self, run: RunDirectory) -> None:

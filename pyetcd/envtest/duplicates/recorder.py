@@ -17,7 +17,7 @@ from pyetcd.testing.kubernetes.proxy.request import Headers, Request
 _EVENTS = ("events", "events.events.k8s.io")  # Each additional reconciliation can rightly report another Event.
 
 
-class Recorder:
+class ObjectRecorder:
     """Observes one API server, and keeps nothing in memory."""
 
     def __init__(self, run: RunDirectory, server: str, package: str, clock: Callable[[], float]) -> None:

@@ -10,7 +10,7 @@ from fnmatch import fnmatchcase
 
 from pyetcd.command_line.plurals import pluralize
 from pyetcd.envtest.duplicates.findings import findings, shortfalls
-from pyetcd.envtest.duplicates.history import History
+from pyetcd.envtest.duplicates.history import RunHistory
 from pyetcd.envtest.run_directory import RunSettings
 from pyetcd.envtest.single_run import COMMAND, finished_run, report
 
@@ -26,7 +26,7 @@ def find_duplicates(command: Sequence[str], settings: RunSettings, accepted: Seq
             if not first.was_interrupted:
                 report("The run without faults failed, so there is nothing to compare with. Make it pass first.")
             return first.status
-        baseline = stack.enter_context(closing(History(first.directory)))
+        baseline = stack.enter_context(closing(RunHistory(first.directory)))
         if not (generated := sorted({resource for resource, _ in baseline.totals()})):
             report(
                 "Skipped the second run, because the suite created nothing with generateName. "
@@ -42,7 +42,7 @@ def find_duplicates(command: Sequence[str], settings: RunSettings, accepted: Seq
             return second.status
         if second.status:
             report(f"The command exited with status {second.status} under the lag. That is not a finding.")
-        has_findings = _report_result(baseline, stack.enter_context(closing(History(second.directory))), accepted)
+        has_findings = _report_result(baseline, stack.enter_context(closing(RunHistory(second.directory))), accepted)
         if not (has_findings or any(kind == "delayed" for kind, _, _ in second.directory.entries())):
             report("The result is incomplete, because no event was delayed. See the warning above.")
         if has_findings:
@@ -50,7 +50,7 @@ def find_duplicates(command: Sequence[str], settings: RunSettings, accepted: Seq
         return int(has_findings)
 
 
-def _report_result(baseline: History, lagged: History, accepted: Sequence[str]) -> bool:
+def _report_result(baseline: RunHistory, lagged: RunHistory, accepted: Sequence[str]) -> bool:
     count = 0
     for finding in findings(baseline, lagged):
         if any(fnmatchcase(finding.family.prefix, each) for each in accepted):
