@@ -29,7 +29,7 @@ class GuideCommand(Program):
     """A command from a guide. The command counts as ready when it has printed ``awaited``."""
 
     def __init__(self, line: str, folder: Path, awaited: str = "") -> None:
-        name, *arguments = shlex.split(line.removesuffix("&"))
+        name, *arguments = shlex.split(line.replace("\\\n", "").removesuffix("&"))
         super().__init__(PYETCD if name == "pyetcd" else [str(require_tool(name))], None, arguments, LONG_TIMEOUTS)
         self.cwd, self.awaited = folder, awaited
 
@@ -45,7 +45,7 @@ class GuideCommand(Program):
 
 
 def lines(source: str, served: str) -> list[str]:
-    text = "".join(blocks("guides/backup/point-in-time-recovery.md", "sh"))
+    text = "".join(blocks("guides/backup/point-in-time-recovery.md", "sh")).replace("\\\n", "")
     text = re.sub(r"127\.0\.0\.1:(2379|2399)", lambda found: source if found[1] == "2379" else served, text)
     return text.replace("backup serve", f"backup serve --listen-client-urls=http://{served}").splitlines()
 

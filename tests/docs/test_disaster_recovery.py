@@ -39,7 +39,7 @@ def test_restore_with_a_new_initial_cluster_token_changes_the_member_id_and_the_
     started = int(time.time()) * 10_000
     saved = run(f"{restore}pyetcd snapshot save --data-dir a.etcd restored.db", tmp_path)
     assert started <= int(re.findall(r"\(revision (\d+)\)", saved)[0]) < 2**53
-    members = re.search(r"--initial-cluster (\S+)", restore)
+    members = re.search(r"--initial-cluster[\s\\]+(\S+)", restore)
     assert members is not None
     ids, cluster = bootstrap_ids(parse_initial_cluster(members[1]), "etcd-cluster")
     new_id, new_cluster = identity(read_wal(str(tmp_path / "a.etcd/member/wal")))

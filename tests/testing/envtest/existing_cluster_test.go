@@ -41,7 +41,7 @@ func control(t *testing.T, path string) {
 func testEnvironment(t *testing.T) *envtest.Environment {
 	url := os.Getenv("PYETCD_CONTROL")
 	if url == "" {
-		t.Fatal("set PYETCD_CONTROL to the control URL that pyetcd test-server --kubernetes prints")
+		t.Fatal("set PYETCD_CONTROL to pyetcd test-server's control URL")
 	}
 	response, err := http.Get(url)
 	must(t, err)
@@ -53,7 +53,10 @@ func testEnvironment(t *testing.T) *envtest.Environment {
 	config, err := clientcmd.RESTConfigFromKubeConfig(content)
 	must(t, err)
 	existing := true
-	return &envtest.Environment{UseExistingCluster: &existing, Config: config}
+	return &envtest.Environment{
+		UseExistingCluster: &existing,
+		Config:             config,
+	}
 }
 
 func TestConflict(t *testing.T) {
