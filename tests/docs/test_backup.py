@@ -62,7 +62,8 @@ def test_commands_in_the_backup_guide_recover_deleted_keys(
     """The commands copy the keys back into the running cluster. They also restore a separate data directory."""
     with EtcdProcess(str(require_tool("etcd"))) as etcd:
         served = f"127.0.0.1:{free_port()}"
-        run, recover, serve, restore, unpack = lines(etcd.endpoint, served)
+        run, serve, restore, unpack = lines(etcd.endpoint, served)
+        recover = blocks("guides/backup/partial-recovery.md", "sh")[1].replace("127.0.0.1:2379", etcd.endpoint)
         client = Client(etcd.endpoint)
         client.put(b"/shop/apples", b"7")
         before = client.get_all().kvs
