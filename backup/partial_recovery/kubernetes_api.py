@@ -24,6 +24,7 @@ ATTEMPTS = 5
 CONFLICT_ATTEMPTS = 20
 MAX_REQUEST_BYTES = 3 << 20
 FIELD_MANAGER = "pyetcd-backup-recover"
+APPLY_QUERY = f"?fieldManager={FIELD_MANAGER}&force=true"
 
 T = TypeVar("T")
 
@@ -143,6 +144,12 @@ class KubernetesAPI:
         condition = {"resourceVersion": current["metadata"]["resourceVersion"]}
         return self.patch(ObjectID.of(current), {"metadata": condition, "status": status}, "status")
 
+    def apply_status(self, current: Object, status: Object) -> Object:
+        """Write status fields with server-side apply, which makes pyetcd their manager even if they are unchanged."""
+        metadata = {name: current["metadata"][name] for name in ("name", "uid")}
+        fields = {"apiVersion": current["apiVersion"], "kind": current["kind"], "metadata": metadata, "status": status}
+        return self._request("PATCH", f"{self._path(ObjectID.of(current))}/status{APPLY_QUERY}", fields)
+
     def has_status_subresource(self, object_id: ObjectID) -> bool:
         name = self._resource(object_id)["name"]
         return any(each["name"] == f"{name}/status" for each in self._resources[object_id.api_version])
@@ -218,9 +225,10 @@ class KubernetesAPI:
         )
 
     def _exchange(self, method: str, path: str, body: Object | None) -> tuple[int, bytes]:
+        patch_type = "application/apply-patch+yaml" if path.endswith(APPLY_QUERY) else "application/merge-patch+json"
         headers = {
             "Accept": "application/json",
-            "Content-Type": "application/merge-patch+json" if method == "PATCH" else "application/json",
+            "Content-Type": patch_type if method == "PATCH" else "application/json",
             "User-Agent": FIELD_MANAGER,
         }
         if self._access.token and self._url.scheme == "https":

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import time
 from http import HTTPStatus
 
 from pyetcd.launch.polling import poll
 
 from ..kubernetes.protobuf_objects import Object
-from .kubernetes_api import APIRequestRejected, KubernetesAPI, ObjectID
+from .kubernetes_api import FIELD_MANAGER, APIRequestRejected, KubernetesAPI, ObjectID
 from .kubernetes_manifests import Selected, group_kind, marker_of
 from .object_selection import ArchivedObject
 
@@ -69,24 +70,37 @@ def restore_workload_status(api: KubernetesAPI, archived: ArchivedObject, curren
 def _restore_current_revision(
     api: KubernetesAPI, stateful_set: ObjectID, current: Object, revision: str, wait: ControllerWait
 ) -> str:
-    """Write the current revision until the controller keeps it. A pass that began earlier overwrites the status."""
+    """Write the current revision until the controller keeps it.
+
+    The controller copies the revision from its cache, and repeats that write after a conflict. Its cache can be one
+    write behind, so the status can alternate. The revision is safe once the controller's next write has left it alone.
+    """
 
     def observed() -> Object | None:
         found = api.get(stateful_set)
         return found if found and found.get("status", {}).get("observedGeneration") else None
 
-    for _ in range(STATUS_ATTEMPTS):
+    for attempt in range(STATUS_ATTEMPTS):
+        time.sleep(0.25 * attempt)  # Another write during the alternation would keep it going.
         # Without an observed generation, the controller must write the status again, which shows what it has kept.
-        api.patch_status(current, {"currentRevision": revision, "observedGeneration": None})
+        api.apply_status(current, {"currentRevision": revision, "observedGeneration": 0})
         found = poll(observed, wait.seconds)
         if found is None:
             wait.seconds = 0.0
             problem = f"the StatefulSet controller did not respond within {CONTROLLER_SECONDS:g} s"
             break
-        if found["status"].get("currentRevision") == revision:
+        if _manages_current_revision(found):
             return ""
-        current, problem = found, "the StatefulSet controller keeps changing the status"
+        problem = "the StatefulSet controller keeps changing the status"
     return f"{problem}; check that status.currentRevision is {revision}, or the Pods below the partition get updated"
+
+
+def _manages_current_revision(stateful_set: Object) -> bool:
+    """Return whether nobody has changed the revision since pyetcd applied it, not even temporarily."""
+    return any(
+        each.get("manager") == FIELD_MANAGER and "f:currentRevision" in each.get("fieldsV1", {}).get("f:status", {})
+        for each in stateful_set["metadata"].get("managedFields") or ()
+    )
 
 
 def _existing_jobs(api: KubernetesAPI, references: list[Object]) -> list[Object]:

@@ -181,16 +181,20 @@ def test_partitioned_stateful_set_keeps_the_old_revision_below_its_partition(nam
     assert not namespace.recover()
 
 
-def test_stateful_set_keeps_its_partition_if_a_late_controller_pass_overwrites_the_status(namespace, monkeypatch):
-    patch_status, patched = namespace.api.patch_status, []
+@pytest.mark.parametrize("alternates", [False, True])
+def test_current_revision_is_written_again_if_a_late_controller_pass_changed_it(namespace, monkeypatch, alternates):
+    apply_status, applied = namespace.api.apply_status, []
 
     def overwritten_once(current, status):
-        patched.append(status)
-        return patch_status(current, status | {"currentRevision": "late"} if len(patched) == 1 else status)
+        applied.append(apply_status(current, status))
+        if len(applied) == 1:
+            for revision in ["late", status["currentRevision"]] if alternates else ["late"]:
+                late = {"status": {"currentRevision": revision, "observedGeneration": 1}}
+                namespace.api.patch(ObjectID.of(current), late, "status?fieldManager=controller")
 
-    monkeypatch.setattr(namespace.api, "patch_status", overwritten_once)
+    monkeypatch.setattr(namespace.api, "apply_status", overwritten_once)
     test_partitioned_stateful_set_keeps_the_old_revision_below_its_partition(namespace)
-    assert len(patched) > 1
+    assert len(applied) > 1
 
 
 def test_dry_run_reports_that_an_immutable_object_cannot_be_overwritten(namespace):
