@@ -49,8 +49,7 @@ STAGES = {
     "simulate-compiled": Stage("SIMULATE=--first {seed}00000 --seeds 100"),
     "simulate-mutations": Stage(),
     "simulate-client": Stage("SIMULATE=--first {seed}00000 --seeds 500"),
-    # Each kind of fault takes about ten seconds, so the default of one minute would try only a few.
-    "cluster-faults": Stage("FAULTS=--seed {seed}00 --seconds 480", ("strace",)),
+    "cluster-faults": Stage("FAULTS=--seed {seed}00", ("strace",)),
     "migrate-faults": Stage("MIGRATE=--first {seed}00"),
     "backup-faults": Stage("BACKUP=--first {seed}00", ("micromamba",)),
     "duel": Stage("DUEL_SEED={seed}00"),
