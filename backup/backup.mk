@@ -3,7 +3,7 @@
 #+  make backup-peers        Install SeaweedFS, Kubernetes and etcd 3.4 for the backup tests. Requires micromamba.
 #+  make backup-faults       Inject faults into the cluster, the archive, the clock and the backup process.
 #+                             Example: BACKUP="--seeds 20"
-#+  make backup-bench        Run the backup benchmarks of docs/concepts/tool-benchmarks.md.
+#+  make backup-bench        Run the backup benchmarks of docs/concepts/benchmarks.md.
 #+                             Example: BACKUP="--only burst"
 #+  make kubernetes-schemas  Regenerate the field names of Kubernetes objects from tools/kubernetes_schemas/go.mod.
 BACKUP ?=

@@ -2,7 +2,7 @@
 
 The run has ten equal parts (tenths) with the same compactions, leader changes and member replacements. Member a is
 never restarted, so that member shows any leak. The exit status is 1 if a guarantee was broken, or if a measurement in
-the last tenth exceeds the second tenth by over 10%. A run of at least ten million writes updates the documentation.
+the last tenth exceeds the second tenth by over 10%.
 
 400 clients saturate the cluster. 90% of their writes are compare-and-swap transactions on 20,000 objects, and the rest
 create keys with leases. load/aging_worker.go has the frequencies of large values, lists and watches. The run fails if
@@ -33,7 +33,6 @@ from typing import Any
 from tests.bench import aging_report, measure
 from tests.bench.aging_verdict import FULL_RUN, STEPS_PER_TENTH, TENTHS, Run, Sample, Step, broken_guarantees, failures
 from tests.clusters.cluster import ETCD_ELECTION_MS, Cluster, eventually
-from tests.doc_pages import DOCS
 from tests.servers import GO_GC_ENVIRONMENT, Server
 from tests.upstream_tools import ROOT, TOOLS_DIRECTORY
 
@@ -245,7 +244,7 @@ def main() -> int:
         run: Run = json.loads(path.read_text())
     except (OSError, ValueError) as error:
         parser.error(f"cannot read the samples in {path}: {error}")
-    print(aging_report.publish(run, path.with_suffix(".svg"), DOCS))
+    print(aging_report.publish(run, path.with_suffix(".svg")))
     found = failures(run)
     print("\n".join(f"FAILED: {failure}" for failure in found) or "PASSED")
     return 1 if found else 0

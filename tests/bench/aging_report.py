@@ -10,7 +10,6 @@ from pathlib import Path
 
 from tests.bench.aging_verdict import (
     FOR_COMPARISON,
-    FULL_RUN,
     JUDGED,
     STEPS_PER_TENTH,
     TENTHS,
@@ -19,13 +18,10 @@ from tests.bench.aging_verdict import (
     Run,
     broken_guarantees,
     compare,
-    failures,
     tenths,
 )
 from tests.bench.table import figure, grid
-from tests.doc_pages import rewrite
 
-PAGE, IMAGE = "concepts/benchmarks.md", "images/aging.svg"
 WIDTH, LEFT, RIGHT = 760, 56, 740
 PANEL, ABOVE, HEIGHT = 150, 30, 100  # the height of a panel, of its title and of its plot area
 
@@ -61,15 +57,6 @@ def summary(run: Run) -> str:
         f"{counts['replace']} member replacements. Clients repeated {counts['retries']:,} failed requests.\n"
         f"{outcome}\n\n"
     ) + grid(("Measurement", "Second tenth", "Last tenth", "Change", f"Grew by at most {TOLERANCE:.0%}"), rows)
-
-
-def verdict(run: Run) -> str:
-    """Return the outcome of a completed run for the documentation."""
-    if problems := failures(run):
-        outcome = f"**The run failed:** {'; '.join(problems[:5])}."
-    else:
-        outcome = f"No acknowledged write was lost, and no measurement grew by more than {TOLERANCE:.0%}."
-    return f"{outcome}\nServer: {run['server']}. Machine: {run['machine']}."
 
 
 def plot(run: Run) -> str:
@@ -119,15 +106,9 @@ def _round_up(value: float) -> float:
     return next(factor * unit for factor in (1, 1.5, 2, 3, 4, 5, 6, 8, 10) if factor * unit >= value)
 
 
-def publish(run: Run, image: Path, docs: Path) -> str:
-    """Write the plots to ``image``, and return the text to print. A completed full run also updates ``docs``."""
-    picture = plot(run)
-    image.write_text(picture)
+def publish(run: Run, image: Path) -> str:
+    """Write the plots to ``image``, and return the text to print."""
+    image.write_text(plot(run))
     if len(tenths(run)) < TENTHS:
         return f"The plots are in {image}."
-    text = summary(run)
-    if run["writes"] >= FULL_RUN:
-        (docs / IMAGE).write_text(picture)
-        caption = "Memory, disk usage, file descriptors, CPU time and latency during the aging test"
-        rewrite(docs / PAGE, "make soak-cluster", f"{verdict(run)}\n\n![{caption}](../{IMAGE})")
-    return f"\n{text}\nThe plots are in {image}."
+    return f"\n{summary(run)}\nThe plots are in {image}."

@@ -1,6 +1,7 @@
 """Measure one node at etcd's suggested maximum of 8 GB.
 
-The benchmark needs about 12 GB of memory and 20 GB of disk space.
+The values have 4 kB, and a fifth of them are old revisions. The benchmark needs about 12 GB of memory and 20 GB of disk
+space.
 """
 
 from __future__ import annotations

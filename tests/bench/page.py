@@ -47,9 +47,7 @@ def _once(by_side: dict[str, Any]) -> dict[str, list[Any]]:
 
 def sections(results: dict[str, Any]) -> dict[str, str]:
     """Return the Markdown of each section that has results."""
-    # The noise exceeds the difference between the two builds.
-    latency = {side: runs for side, runs in results["latency"].items() if side != "compiled"}
-    stalls = [Line(title, latency, name, is_noisy=True) for name, title, _ in million_keys.STALLS]
+    stalls = [Line(title, results["latency"], name, is_noisy=True) for name, title, _ in million_keys.STALLS]
     tables = {
         "requests": [comparison("CPU time per request (µs)", _requests(results, "cpu_us"))],
         "operations": [comparison("CPU time of the workload (ms)", _operations(results))],
@@ -69,7 +67,8 @@ def sections(results: dict[str, Any]) -> dict[str, str]:
 
 def publish(results: dict[str, Any], page: Path) -> None:
     for name, text in {"machine": results["machine"], **sections(results)}.items():
-        rewrite(page, f"make bench ({name})", text)
+        if name != "large":  # A normal run omits this group, so its figures would become outdated.
+            rewrite(page, f"make bench ({name})", text)
     chart = page.parent / CHART
     chart.parent.mkdir(exist_ok=True)
     chart.write_text(ratio_chart(_requests(results, "cpu_us") + _operations(results)))

@@ -8,9 +8,8 @@ from xml.etree import ElementTree
 
 import pytest
 
-from tests.bench.aging_report import IMAGE, PAGE, publish
+from tests.bench.aging_report import publish
 from tests.bench.aging_verdict import FULL_RUN, MIB, STEPS_PER_TENTH, TENTHS, Run, Sample, Step, failures, p99
-from tests.doc_pages import DOCS
 
 
 def bucket(milliseconds: float) -> str:
@@ -85,27 +84,9 @@ def test_aging_benchmark_fails_if_its_workload_or_its_final_data_check_did_not_f
     assert failures(run) == ["the run completed only 9 of 10 tenths"]
 
 
-@pytest.fixture
-def docs(tmp_path: Path) -> Path:
-    for name in (PAGE, IMAGE):
-        (tmp_path / name).parent.mkdir()
-    (tmp_path / PAGE).write_text((DOCS / PAGE).read_text())
-    return tmp_path
-
-
-def test_complete_cluster_soak_test_updates_the_docs_even_if_memory_grew_too_much(docs: Path) -> None:
-    publish(run_with(10, memory=1.5), docs / "plot.svg", docs)
-    page = (docs / PAGE).read_text()
-    assert "**The run failed:** Memory (MiB) changed by +50.0%" in page and f"](../{IMAGE})" in page
-    assert len(ElementTree.parse(docs / IMAGE).findall("{*}polyline")) == len(NAMES)
-
-
-@pytest.mark.parametrize(("writes", "steps"), [(200_000, 200), (FULL_RUN, 45), (FULL_RUN, 0)])
-def test_short_or_interrupted_cluster_soak_test_writes_a_plot_but_does_not_update_the_docs(
-    docs: Path, writes: int, steps: int
-) -> None:
-    run = run_with(writes=writes)
+@pytest.mark.parametrize("steps", [200, 45, 0])
+def test_every_cluster_soak_test_has_plots_and_only_a_complete_one_has_a_table(tmp_path: Path, steps: int) -> None:
+    run = run_with(10, memory=1.5)
     del run["steps"][steps:]
-    publish(run, docs / "plot.svg", docs)
-    assert ElementTree.parse(docs / "plot.svg").findall("{*}polyline")
-    assert (docs / PAGE).read_text() == (DOCS / PAGE).read_text() and not (docs / IMAGE).exists()
+    assert ("+50.0% | **No**" in publish(run, tmp_path / "plot.svg")) == (steps == 200)
+    assert len(ElementTree.parse(tmp_path / "plot.svg").findall("{*}polyline")) == len(NAMES)

@@ -36,7 +36,7 @@ def test_page_has_one_number_per_cell_and_its_chart_shows_wins_and_losses(tmp_pa
 
 def test_section_without_new_results_keeps_its_tables(tmp_path):
     published(RESULTS, tmp_path)
-    assert "| 9 GB |" in published(RESULTS | {"large": {}}, tmp_path)[0]
+    assert "(MiB) | 777 |" in published(RESULTS | {"sizes": {}}, tmp_path)[0]
 
 
 def test_mapped_file_counts_as_rss_but_not_as_anonymous_memory(tmp_path):

@@ -30,6 +30,7 @@ from tests.bench.tools import benchmark
 from tests.clusters.cluster import ETCD_ELECTION_MS, Cluster, eventually
 from tests.doc_pages import DOCS, rewrite
 from tests.servers import UPSTREAM_ETCD, Server, command_under_test, etcdctl
+from tools import build_mypyc
 
 CHANNEL_OPTIONS = [("grpc.max_receive_message_length", -1), ("grpc.enable_http_proxy", 0)]
 SMALL_CACHE = "--value-cache-bytes=32MiB"
@@ -54,10 +55,6 @@ class CacheWorkloads(Workloads):
         for at in range(0, len(requests), CONCURRENT):
             futures = [call.future(each.SerializeToString(), TIMEOUT) for each in requests[at : at + CONCURRENT]]
             yield from (future.result() for future in futures)
-
-    def put(self) -> int:
-        arguments = "--clients=100 --conns=10 put --total=10000 --key-space-size=10000 --val-size=256"
-        return benchmark(self.endpoint, arguments, 10_000).ops
 
     def get(self) -> int:
         requests = [rpc.RangeRequest(key=key) for key in self.random.sample(self.keys, 4000)]
@@ -99,7 +96,6 @@ class CacheWorkloads(Workloads):
 
 
 WORKLOADS = {
-    "Put, 256 B": CacheWorkloads.put,
     "Random get": CacheWorkloads.get,
     "List of 1,000 keys": CacheWorkloads.list_pages,
     "Watched Kubernetes update": CacheWorkloads.update,
@@ -121,6 +117,9 @@ def measure_cpu(folder: Path, options: argparse.Namespace) -> None:
     """The servers take turns in each workload, so that a change in the machine's speed affects all of them."""
     ours = command_under_test()
     commands = {"etcd": UPSTREAM_ETCD, "pyetcd": ours, "pyetcd, no cache": (*ours, "--value-cache-bytes=0")}
+    if build_mypyc.is_current():
+        compiled = str(build_mypyc.SERVER)
+        commands |= {"pyetcd (mypyc)": (compiled,), "pyetcd (mypyc), no cache": (compiled, "--value-cache-bytes=0")}
     published = list(commands)
     if options.before:
         commands["before"] = (options.before,)

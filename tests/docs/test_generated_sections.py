@@ -11,7 +11,6 @@ from tests.doc_pages import DOCS, rewrite
 
 WRITERS = {
     "make bench-cluster": "concepts/benchmarks.md",
-    **{f"make record-bench ({part})": "concepts/tool-benchmarks.md" for part in ("latency", "cpu", "memory")},
     "tests.bench.value_cache": "concepts/benchmarks.md",
     "make upstream": "concepts/verification.md",
 }

@@ -1,4 +1,12 @@
-"""Measure the commands that read a large archive."""
+"""Measure the commands that read a large archive: ``make backup-bench BACKUP="--only scale"``.
+
+The generated archive has 5,000,000 revisions (--revisions) at 50 writes per second, which is about 28 hours. The writes
+go to 20,000 random keys with 2 kB JSON values, and 1% of them are deletions. The last snapshot is 500,000 revisions
+old, which is the worst case.
+
+The benchmark times history, the web UI and restore, including the start of each process, with the files in the page
+cache. It also compares the size of the restored file with that of etcd's defragmented database.
+"""
 
 from __future__ import annotations
 

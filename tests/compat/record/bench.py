@@ -1,7 +1,13 @@
 """Measure what recording costs: ``make record-bench``.
 
-The parts are the latency that the proxy adds, the CPU time that recording adds to a pyetcd server, and the peak memory
-of record, report and replay. At the full size, each part writes its table to docs/concepts/tool-benchmarks.md.
+latency  etcd's benchmark tool sends 5,000 requests at 1,000 per second over one connection without TLS, alternately to
+         etcd and to the proxy in front of it. etcd runs with --unsafe-no-fsync, so that the disk does not hide the
+         difference. Each figure is based on the median of five runs.
+cpu      A pyetcd server runs workloads of `make bench` alternately without a flag, with --record-dir and with
+         --access-log. Each figure is based on the median of five runs, and includes all threads of the server.
+memory   32 clients send puts of 256 bytes to 10,000 keys through the proxy. The recording is then reported, and
+         replayed on etcd. Each figure is the sum of the peak resident memory of a command's processes, without the
+         server that the replay starts.
 """
 
 from __future__ import annotations
@@ -22,7 +28,6 @@ from pyetcd.launch.etcd_process import PYETCD, EtcdProcess
 from tests.bench.measure import wait_for_idle_machine
 from tests.bench.tools import LoadFailed, benchmark, read_benchmark
 from tests.compat.record.recording_proxy import RecordingProxy
-from tests.doc_pages import DOCS, rewrite
 from tests.upstream_tools import TOOLS_DIRECTORY
 
 PUTS = "put --key-space-size=10000 --val-size=256"
@@ -123,7 +128,7 @@ PARTS = {"latency": latency, "cpu": cpu, "memory": memory}
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     add = parser.add_argument
     add("--only", action="append", choices=PARTS, help="Run only this part. May be repeated (default: all parts).")
     add("--scale", type=float, default=1.0, help="Factor for the number of requests (default: 1).")
@@ -132,10 +137,7 @@ def main() -> None:
     for name in options.only or PARTS:
         if options.scale >= 1:
             wait_for_idle_machine(60)
-        table = PARTS[name](options)
-        print(f"{table}\n", flush=True)
-        if options.scale == 1:
-            rewrite(DOCS / "concepts" / "tool-benchmarks.md", f"make record-bench ({name})", table)
+        print(f"{PARTS[name](options)}\n", flush=True)
 
 
 if __name__ == "__main__":
