@@ -11,7 +11,6 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from pathlib import Path
 
-from pyetcd.cli.build_info import find_commit
 from tests.doc_pages import rewrite
 from tests.servers import UPSTREAM_ETCD, command_under_test
 from tests.upstream import lists, report, robustness
@@ -48,12 +47,11 @@ def run_selected(options: argparse.Namespace) -> int:
     selected = [line for line in lists.read(lists.SELECTED) if options.only in line.test]
     if not selected:
         sys.exit(f"no test name contains {options.only!r}. See tests/upstream/selected.txt")
-    commit = find_commit()
     verdicts = all_verdicts(selected, options)
     reasons = expected_failures(options) + failures_shared_with_etcd(selected, verdicts, options)
-    text = report.table(selected, lists.read(lists.LEFT_OUT), reasons, verdicts, commit[:8] + commit[40:])
+    text = report.table(selected, lists.read(lists.LEFT_OUT), reasons, verdicts)
     problems = report.unexpected(reasons, verdicts)
-    print(text, report.summary(verdicts), *problems, sep="\n")
+    print(text, *report.second_attempts(selected, verdicts), report.summary(verdicts), *problems, sep="\n")
     if options.output:
         options.output.parent.mkdir(parents=True, exist_ok=True)
         options.output.write_text(f"{text}\n")

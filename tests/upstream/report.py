@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Mapping
 
+from pyetcd.version import PYETCD_VERSION
 from tests.upstream.checkout import RELEASE, SUITES
 from tests.upstream.lists import Line, by_test, reason
 from tests.upstream_tools import ROOT
@@ -20,12 +21,14 @@ Verdicts = Mapping[tuple[str, str], str]
 """The result of each case on pyetcd, by (suite, case). A result is "pass", "fail", "skip" or RETRIED."""
 
 
-def table(selected: list[Line], left_out: list[Line], reasons: list[Line], ours: Verdicts, commit: str) -> str:
+def table(selected: list[Line], left_out: list[Line], reasons: list[Line], ours: Verdicts) -> str:
     """Return the entire generated section."""
-    parts = [counts(selected, left_out, ours, commit), failing(selected, reasons, ours)]
-    if retried := [line for line in selected if ours.get((line.suite, line.case)) == RETRIED]:
-        parts.append(f"These tests passed only after a failed attempt: {', '.join(_names(retried))}.")
-    return "\n\n".join(parts)
+    return f"{counts(selected, left_out, ours)}\n\n{failing(selected, reasons, ours)}"
+
+
+def second_attempts(selected: list[Line], ours: Verdicts) -> list[str]:
+    retried = [line for line in selected if ours.get((line.suite, line.case)) == RETRIED]
+    return [f"These tests passed only after a failed attempt: {', '.join(_names(retried))}."] if retried else []
 
 
 def unexpected(reasons: list[Line], ours: Verdicts) -> list[str]:
@@ -40,9 +43,9 @@ def unexpected(reasons: list[Line], ours: Verdicts) -> list[str]:
     return messages
 
 
-def counts(selected: list[Line], left_out: list[Line], ours: Verdicts, commit: str) -> str:
+def counts(selected: list[Line], left_out: list[Line], ours: Verdicts) -> str:
     rows = [
-        f"These are the suites of etcd {RELEASE}, run on pyetcd {commit}. A case is a test without subtests.",
+        f"These are the suites of etcd {RELEASE}, run on pyetcd {PYETCD_VERSION}. A case is a test without subtests.",
         "",
         "| Suite | Cases | Passed on etcd | Passed on pyetcd | Skipped |",
         "| --- | ---: | ---: | ---: | ---: |",
