@@ -59,10 +59,10 @@ nav:
           - guides/kubernetes.md
           - guides/tls.md
           - guides/authentication.md
+          - concepts/security.md
           - guides/sizing.md
           - guides/monitoring.md
           - guides/upgrades.md
-          - guides/upgrade-from-checkout.md
           - guides/disaster-recovery.md
       - Backup:
           - guides/backup/point-in-time-recovery.md
@@ -126,9 +126,12 @@ nav:
           - reference/differences.md
           - reference/etcd-versions.md
       - reference/compatibility-promise.md
-      - reference/archive-format.md
-      - reference/recording-format.md
+      - concepts/benchmarks.md
       - protocol/glossary.md
+      - project/security-policy.md
+      - project/changelog.md
+  - Implementers and contributors:
+      - internals.md
       - etcd protocol:
           - protocol/README.md
           - protocol/kv.md
@@ -149,24 +152,23 @@ nav:
           - protocol/logs-and-metrics.md
           - protocol/kubernetes.md
           - protocol/differences.md
-  - Concepts:
-      - concepts/how-backup-works.md
-      - concepts/how-migration-works.md
-      - concepts/how-replay-works.md
-      - concepts/how-conformance-works.md
-      - concepts/how-the-control-plane-works.md
-      - concepts/how-the-client-works.md
-      - concepts/how-the-value-cache-works.md
-      - concepts/benchmarks.md
-      - concepts/tool-benchmarks.md
-      - concepts/verification.md
-      - concepts/security.md
-      - concepts/other-servers.md
-  - Project:
-      - project/architecture.md
-      - project/contributing.md
-      - project/conformance-suite.md
-      - project/client-tests.md
-      - project/long-running-tests.md
-      - project/security-policy.md
-      - project/changelog.md
+      - File formats:
+          - reference/archive-format.md
+          - reference/recording-format.md
+      - Internals:
+          - project/architecture.md
+          - concepts/how-backup-works.md
+          - concepts/how-migration-works.md
+          - concepts/how-replay-works.md
+          - concepts/how-conformance-works.md
+          - concepts/how-the-control-plane-works.md
+          - concepts/how-the-client-works.md
+          - concepts/how-the-value-cache-works.md
+      - Test results:
+          - concepts/verification.md
+          - concepts/other-servers.md
+      - Contribute:
+          - project/contributing.md
+          - project/tests.md
+          - project/conformance-suite.md
+          - project/client-tests.md

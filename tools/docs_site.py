@@ -28,7 +28,7 @@ PROJECT_PAGES = {
     "SECURITY.md": "project/security-policy.md",
     "CHANGELOG.md": "project/changelog.md",
     "conformance/README.md": "project/conformance-suite.md",
-    "tests/README.md": "project/long-running-tests.md",
+    "tests/README.md": "project/tests.md",
     "compat/README.md": "project/client-tests.md",
 }
 """Maps the repository path of each page outside ``docs/`` to its path on the site."""
@@ -112,7 +112,7 @@ def _help_paragraph(text: str) -> str:
 
 
 def _preformatted(text: str) -> str:
-    return f'<pre class="help"><code>{escape(text.rstrip())}</code></pre>\n'
+    return f'<pre><code>{escape(text.rstrip())}</code></pre>\n'
 
 
 def _entry(anchor: str, term: str, description: str) -> str:
