@@ -1,9 +1,11 @@
-"""Migrate a running etcd cluster to pyetcd without losing a revision.
+"""Migrate, copy and compare running etcd, pyetcd and kine clusters (docs/concepts/how-migration-works.md).
 
-A migration can be rolled back.
+``methods`` has the four methods: a move to another cluster, a mirror that runs in this process, an export, and a
+rolling replacement. The other packages are shared. ``preflight`` checks a plan, ``source`` reads a cluster, ``engine``
+writes to another one, and ``switch`` runs the cutover and the rollback. The commands are in ``pyetcd.cli.migrate``.
 
-This package is separate from the server. The package reads from the source cluster through the client API, and controls
-the new pyetcd member only through the interfaces in mirror_interface.py.
+This package is separate from the server. It reaches clusters over the network, and controls a mirror's member only
+through the interfaces in mirror_interface.py.
 """
 
 if __name__ != "pyetcd.migrate":

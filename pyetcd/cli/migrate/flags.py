@@ -35,29 +35,31 @@ def build_migrate_parser() -> CommandParser:
     """
     parser = CommandParser(
         "pyetcd migrate",
-        """Migrate a running etcd cluster to pyetcd or to another cluster, and keep its revisions, leases and users.
+        """Migrate a running cluster to etcd or pyetcd, and keep its revisions, leases and users.
 
-        With --to, the 'start' command copies the source cluster to another cluster, called the target. With --seed,
-        you start that target from the saved snapshot. The other commands treat a target as they treat a mirror.
+        The recommended method is a move. 'start --to' replicates the source cluster to a new cluster, the target.
+        'cutover --proxy' then switches the clients, whose requests wait in etcd_proxy.py. 'rollback' switches them
+        back. If you omit the command, as in 'pyetcd migrate --from URL', the default is 'start'.
 
-        Otherwise, 'start' runs a new pyetcd member, called the mirror, that copies the source cluster and replicates
-        its changes. The 'cutover' command switches writes from the source cluster to the mirror, and the 'rollback'
-        command switches them back. If you omit the command, as in 'pyetcd migrate --from URL', the default is 'start'.
-
-        The 'replace' command is a different way to migrate. It uses no mirror, and replaces the members of the existing
-        cluster with pyetcd members one at a time.""",
+        Without --to, 'start' runs the target itself, as one pyetcd member that is called the mirror. 'replace' needs no
+        second cluster, and replaces the members of the existing cluster one at a time.""",
         """
-        # Copy a cluster once, verify the copy, and exit.
-        pyetcd migrate start --from http://127.0.0.1:2379 --once
+        # Start a proxy, point all clients at it, and start the move.
+        etcd_proxy.py run --dir etcd-proxy --listen 127.0.0.1:12379 \\
+          --members http://10.0.0.1:2379 &
+        pyetcd migrate start --from http://10.0.0.1:2379 --to http://10.0.1.1:2379 \\
+          --seed seed.db
 
-        # Or start a mirror, and leave it running.
-        pyetcd migrate start --from http://127.0.0.1:2379 --forward-writes
+        # Start the target with the printed commands, and stop any backup of the
+        # source. Then cut over in a second terminal.
+        pyetcd migrate cutover --proxy etcd-proxy --dry-run
+        pyetcd migrate cutover --proxy etcd-proxy
 
-        # In a second terminal, verify the mirror. Then move the clients and cut over.
-        pyetcd migrate verify
-        pyetcd migrate cutover --fence none --dry-run
-        pyetcd migrate cutover --fence none
+        # Complete the move when you no longer need to roll back.
         pyetcd migrate stop --complete
+
+        # Or only copy a cluster to a pyetcd data directory.
+        pyetcd migrate start --from http://10.0.0.1:2379 --once
         """,
     )
     for add in (_add_plan, _add_start, _add_status, _add_verify, _add_cutover, _add_rollback, _add_stop, _add_export):
@@ -90,30 +92,32 @@ def _add_start(group: CommandParser) -> None:
     parser = group.add_command(
         "start",
         "Start or resume replication from the source cluster",
-        """Start the mirror: a pyetcd member that copies the source cluster and then replicates its changes. The log
-        line "mirror follows" means that the copy is complete and replication has begun. Until the cutover, the
-        mirror serves reads and rejects writes. With --forward-writes, the mirror forwards writes to the source
-        instead.
+        """Copy the source cluster, and then replicate its changes. With --to, the command moves the data to that
+        cluster, the target. It prints "The target follows the source" when you can cut over.
 
-        With --to, the command replicates to that cluster instead of a mirror, and takes no server flags.
+        Without --to, the command runs a pyetcd member, the mirror, and logs "mirror follows" when you can cut over.
+        Until the cutover, the mirror serves reads and rejects writes, unless you pass --forward-writes.
 
         The command runs until you stop it, even if its terminal closes. With --once, the command exits after the
         copy. To resume a stopped migration, run the same command again.
 
-        The command also accepts server flags (see 'pyetcd --help'). If you specify no listen URLs and etcd's default
+        A mirror also accepts server flags (see 'pyetcd --help'). If you specify no listen URLs and etcd's default
         ports are in use, the mirror listens on free ports of localhost.
 
         On a terminal, the command shows its progress and a summary, and writes its log to migrate/log.jsonl in the data
         directory.""",
         """
-        pyetcd migrate start --from http://127.0.0.1:2379 --ui :8080
-        pyetcd migrate start --from http://127.0.0.1:2379 --once
-
         # Move to another etcd cluster, which you restore from seed.db.
         pyetcd migrate start --from http://10.0.0.1:2379 --to http://10.0.1.1:2379 \\
           --data-dir move --seed seed.db
 
-        # Accept clients from other machines.
+        # Copy a cluster to a pyetcd data directory, and exit.
+        pyetcd migrate start --from http://127.0.0.1:2379 --once
+
+        # Run a mirror with a web UI.
+        pyetcd migrate start --from http://127.0.0.1:2379 --ui :8080
+
+        # Run a mirror that accepts clients from other machines.
         pyetcd migrate start --from http://10.0.0.1:2379 --data-dir new.etcd \\
           --listen-client-urls http://10.0.0.2:2379 \\
           --advertise-client-urls http://10.0.0.2:2379 \\
@@ -158,7 +162,7 @@ def _add_verify(group: CommandParser) -> None:
     parser = group.add_command(
         "verify",
         "Verify that the target or the mirror matches the source",
-        """Compare the mirror (the new pyetcd member) with the source cluster while both serve traffic. The comparison
+        """Compare the target or the mirror with the source cluster while both serve traffic. The comparison
         covers the data hashes, keys, leases, users, roles and permissions. The exit status is 1 if the command finds a
         difference. 'pyetcd migrate cutover' runs only if a recent comparison found no differences.""",
         "pyetcd migrate verify --data-dir new.etcd",
@@ -175,9 +179,8 @@ def _add_cutover(group: CommandParser) -> None:
     parser = group.add_command(
         "cutover",
         "Switch writes from the source to the target or the mirror",
-        """Block writes to the source cluster (see --fence), wait for the mirror (the new pyetcd member) to catch up,
-        and let the mirror accept writes as the new primary. The mirror then replicates its writes back to the source
-        cluster, so that you can roll back. A remote target takes the place of the mirror.
+        """Block writes to the source cluster (see --fence), wait for the target or the mirror to catch up, and make it
+        the primary. Its writes are then replicated back to the source cluster, so that you can roll back.
 
         If a step fails, the cutover is undone. --proxy is the recommended way to move the clients. Without it, run
         'pyetcd migrate verify' first, and use --dry-run to find the clients that still connect to the source.""",
@@ -266,7 +269,7 @@ def _add_cutover(group: CommandParser) -> None:
         "--max-lag-seconds",
         5.0,
         "SECONDS",
-        "Maximum replication lag, in seconds. The cutover does not begin if the new pyetcd member is further behind "
+        "Maximum replication lag, in seconds. The cutover does not begin if the target or mirror is further behind "
         "the source cluster",
     )
     _limit(
@@ -282,16 +285,19 @@ def _add_cutover(group: CommandParser) -> None:
 def _add_rollback(group: CommandParser) -> None:
     parser = group.add_command(
         "rollback",
-        "Undo a cutover and switch writes back to the old cluster",
-        """Reverse a cutover. The command blocks writes to the new pyetcd member, waits for the old cluster to catch up,
-        and lets the old cluster accept writes again. The new member then resumes replicating from the old cluster, so
-        you can repeat the cutover.""",
-        "pyetcd migrate rollback --data-dir new.etcd",
+        "Undo a cutover and switch writes back to the source",
+        """Reverse a cutover. The command blocks writes to the target or the mirror, waits for the source cluster to
+        catch up, and makes the source the primary again. If the cutover used --proxy, the same proxies hold the clients
+        and route them back. Replication from the source then resumes, so you can repeat the cutover.""",
+        """
+        pyetcd migrate rollback --dry-run
+        pyetcd migrate rollback
+        """,
     )
     _control_flags(parser)
     _dry_run_flags(parser, "Check the preconditions")
     _routing_flags(parser)
-    _pause_and_lag_flags(parser, "rollback", "the new pyetcd member")
+    _pause_and_lag_flags(parser, "rollback", "the target or the mirror")
     _consent_flags(
         parser,
         "accept-unfenced-clients",
@@ -315,14 +321,15 @@ def _add_stop(group: CommandParser) -> None:
     parser = group.add_command(
         "stop",
         "Pause a migration, or end it with --complete after the cutover",
-        """Pause or end a migration. By default, the command stops the migration process and the new pyetcd member.
-        To resume, run 'pyetcd migrate start' again.
+        """Pause or end a migration. By default, the command stops the migration process. The target of a move keeps
+        running, but a mirror stops. To resume, run the same 'pyetcd migrate start' command again.
 
-        With --complete, the command ends the migration permanently and leaves the pyetcd member running. You can use
-        --complete only after the cutover, and you cannot roll back afterward.""",
+        With --complete, the command ends the migration permanently. The process of a move exits, and a mirror keeps
+        running as an ordinary server. You can use --complete only after the cutover, and you cannot roll back
+        afterward.""",
         """
-        pyetcd migrate stop --data-dir new.etcd
-        pyetcd migrate stop --data-dir new.etcd --complete
+        pyetcd migrate stop
+        pyetcd migrate stop --complete
         """,
     )
     _control_flags(parser)
@@ -330,13 +337,12 @@ def _add_stop(group: CommandParser) -> None:
     add(
         "--complete",
         action="store_true",
-        help="End the migration permanently, and keep the new pyetcd member running. You can use this option only "
-        "after the cutover.",
+        help="End the migration permanently. You can use this option only after the cutover.",
     )
     add(
         "--unfence",
         action="store_true",
-        help="Let the old cluster accept writes again by removing the write block that the cutover set. This "
+        help="Let the source cluster accept writes again by removing the write block that the cutover set. This "
         "option applies only if you also pass --complete.",
     )
     _consent_flags(parser, "accept-unfenced-clients")
