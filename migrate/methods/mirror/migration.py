@@ -208,7 +208,7 @@ class Migration:
         if not self.options.once:  # the verification of a one-time copy replicates leases, users and compactions
             self._start_tasks(replication)
         # A source that was down at startup may return empty, and the mirror then has the only copy.
-        if self.options.overwrite and self.preparer.has_recognized_source:
+        if self.options.overwrite and self.preparer.recognized_endpoints:
             self._tasks.append(OverwriteCheck(replication, self.preparer))
             self._tasks[-1].start()
         self._has_begun.set()

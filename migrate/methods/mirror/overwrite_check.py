@@ -22,7 +22,7 @@ from .replication_direction import Replication
 class OverwriteCheck(SupervisedThread):
     """Restarts the migration with the cluster at ``--from`` if that cluster fails its first complete verification.
 
-    The task ends after that verification, so a standby keeps its data if the source is replaced later.
+    The task runs once and does not wait out an outage, so a standby keeps its data if the source is replaced later.
     """
 
     def __init__(self, replication: Replication, preparer: DataDirPreparer) -> None:
@@ -31,14 +31,25 @@ class OverwriteCheck(SupervisedThread):
         self._preparer = preparer
 
     def _check(self) -> None:
-        source = self._replication.source
-        with suppress(grpc.RpcError, ClusterUnavailable):  # Replication reports an outage.
-            try:
-                if self._applies():
-                    source.identity.check_request(source.endpoint, RANGE)
-            except WrongCluster as problem:
+        try:
+            if self._applies() and (problem := self._find_restore()):
                 self._start_over(problem)
+        finally:
             self.stop()
+
+    def _find_restore(self) -> WrongCluster | None:
+        """Return why the cluster that responded at startup differs from the member, or None."""
+        source, identity = self._replication.source, self._preparer.identity
+        for endpoint in self._preparer.recognized_endpoints:
+            with suppress(grpc.RpcError, ClusterUnavailable, WrongCluster):  # Replication reports these failures.
+                try:
+                    identity.check_request(endpoint, RANGE)
+                except WrongCluster as problem:
+                    # A cluster that contradicts the facts from the startup check was replaced after that check.
+                    identity.check_connection(cluster := source.for_endpoint(endpoint))
+                    return problem if cluster.revision() >= identity.revision else None
+                return None
+        return None
 
     def _applies(self) -> bool:
         """Return False after a cutover, because the member then has writes that no copy may replace."""

@@ -54,7 +54,7 @@ class DataDirPreparer:
         self.progress = Progress(options.max_rate)
         self.checks = StartupChecks(self.source, options, state_file, errors.log)
         self._failed_downloads = 0
-        self.has_recognized_source = False  # Whether the source responded at startup, and passed the check.
+        self.recognized_endpoints: list[str] = []  # These responded at startup, and passed the check.
 
     def run(self) -> None:
         """Build the data directory, or finish an interrupted build.
@@ -167,7 +167,7 @@ class DataDirPreparer:
                 raise
             self.switch_source(problem)
         else:
-            self.has_recognized_source = any(map(self.identity.is_verified, self.source.endpoints))
+            self.recognized_endpoints = list(filter(self.identity.is_verified, self.source.endpoints))
 
     def switch_source(self, problem: WrongCluster) -> None:
         """Switch the migration to a new source cluster.
