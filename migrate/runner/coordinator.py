@@ -36,8 +36,9 @@ from ..switch.preconditions import (
     switch_conditions,
 )
 from ..switch.procedure import Switch
+from ..switch.proxy_control import Proxies
 from ..switch.remaining_clients import review_completion
-from ..switch.route_checks import count_proxied_streams, dry_run_warnings, plan_route
+from ..switch.route_checks import dry_run_warnings, plan_route
 from ..switch.routing import Router
 from ..switch.sides import Side
 from ..switch.streams import Stream
@@ -180,9 +181,9 @@ class CutoverCoordinator:
 
     def _predict_undo(self, options: CutoverOptions, old: Side) -> list[str]:
         """Members and proxies count their streams at different moments, so a difference must show in every sample."""
-        before = old.open_calls() or Counter()
+        proxies, before = Proxies(options.proxy, options.proxy_hosts), old.open_calls() or Counter()
         for _ in range(STREAM_SAMPLES):
-            proxied, after = count_proxied_streams(options), old.open_calls() or Counter()
+            proxied, after = proxies.count_streams(), old.open_calls() or Counter()
             causes, before = list(describe_undo_causes(old.name, before & after, proxied, options)), after
             if not causes or proxied is None:
                 break

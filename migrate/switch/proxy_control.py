@@ -42,9 +42,8 @@ class ProxyReport(TypedDict):
     tcp: bool
     ticket: str
     members: dict[str, MemberReport]
-    json_clients: NotRequired[bool]  # Earlier versions of the script omit the last three fields.
+    json_clients: NotRequired[bool]  # Earlier versions of the script omit the last two fields.
     json_problems: NotRequired[dict[str, str]]
-    streams: NotRequired[int]
 
 
 class Outcome(NamedTuple):
@@ -115,6 +114,13 @@ class Proxies:
             for host, each in responses.items()
             if host not in reports
         ]
+
+    def count_streams(self) -> int | None:
+        """Return the number of endless calls that the proxies carry, or None if a proxy cannot count them."""
+        responses = self._send(dict.fromkeys(self.hosts, "streams"), CHECK_SECONDS).values()
+        words = [each.text.partition(" ")[0] for each in responses if each.has_responded]  # SSH can append text.
+        counts = [int(word) for word in words if word.isdecimal()]
+        return sum(counts) if len(counts) == len(self.hosts) else None
 
     def log_in(self, cleanup: ExitStack, is_canceled: Callable[[], bool]) -> None:
         """Start the relays for one hold and one route, so that the clients do not wait for SSH logins."""

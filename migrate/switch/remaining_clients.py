@@ -129,11 +129,18 @@ class RemainingClients:
         return 0
 
     def open_calls(self) -> Counter[str] | None:
-        with suppress(*EXPECTED_ERRORS), closing(MemberMetrics(self._cluster)) as metrics:
-            if reading := metrics.read():
+        with suppress(*EXPECTED_ERRORS):
+            if reading := self._call_metrics.read():
                 calls = sum((each.started - each.handled for each in reading.values()), Counter[str]())
                 return calls - Counter(Watch=1, LeaseKeepAlive=self._own_renewals())
         return None
+
+    @cached_property
+    def _call_metrics(self) -> MemberMetrics:
+        """All samples share one reader, so that only the first sample waits for a silent member."""
+        metrics = MemberMetrics(self._cluster)
+        finalize(self, metrics.close)
+        return metrics
 
     def _review_open_cluster(self, found: Inspection) -> None:
         activity, fence = self._activity, f"'--fence {self._options.fence}'"

@@ -81,19 +81,16 @@ def plan_route(direction: Direction, options: CutoverOptions, old: Side, new: Si
     return plan, Inspection(blockers, [capitalize_first(text) for text in warnings])
 
 
-def count_proxied_streams(options: CutoverOptions) -> int | None:
-    """Return the number of endless calls that the proxies carry, or None if a proxy cannot count them."""
-    proxies = Proxies(options.proxy, options.proxy_hosts)
-    counts = [each["streams"] for each in proxies.check([])[0].values() if "streams" in each]
-    return sum(counts) if len(counts) == len(proxies.hosts) else None
+def check_current_route(proxies: Proxies, primary: Sequence[str], *, has_switched: bool) -> str:
+    """Return why the clients of a proxy cannot use the primary, or "".
 
-
-def check_current_route(proxies: Proxies, primary: Sequence[str]) -> str:
-    """Return why the clients of a proxy cannot use the primary, or ""."""
+    Until a switch has committed, the route is the operator's choice, and can be newer than the URLs in ``primary``.
+    """
     reports, problems = proxies.check(primary)
     for host, report in reports.items():
         name, members = proxies.name(host), report["members"]
-        if report["held"] or not _leads_to(report, [Voter(members[url]["member_id"], url) for url in primary]):
+        voters = [Voter(members[url]["member_id"], url) for url in primary]
+        if report["held"] or (has_switched and not _leads_to(report, voters)):
             state = "holds its clients" if report["held"] else f"routes to {','.join(report['route'])}"
             problems.append(f"{name} {state}. To route it to the primary, run: {_route_command(proxies, primary)}")
         elif not report["serving"]:

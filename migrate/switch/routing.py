@@ -38,7 +38,8 @@ def proxy_problem(state_file: StateFile) -> str:
     routing: Routing | None = state_file.get("routing")
     if not routing or "proxy" not in routing or state_file.get("pending_route") or state_file.state is State.DONE:
         return ""
-    return check_current_route(_proxies(routing), _primary_urls(routing, state_file))
+    has_switched = bool(state_file.get("cutover") or state_file.get("rollback"))
+    return check_current_route(_proxies(routing), _primary_urls(routing, state_file), has_switched=has_switched)
 
 
 def _proxies(routing: Routing) -> Proxies:

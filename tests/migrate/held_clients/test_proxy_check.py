@@ -47,9 +47,9 @@ def test_check_accepts_a_member_with_authentication(server, tmp_path, flags):
     url = f"HTTP://{server.endpoint}/"
     with HoldingProxy(server.endpoint, tmp_path, *flags) as proxy:
         state = proxy.check(url)
+        assert proxy.ask("streams") == ("unknown" if flags else "0")
     assert state.pop("ticket") and state.pop("members") == {url: USABLE, server.endpoint: USABLE}
     assert (state.pop("json_clients"), state.pop("json_problems")) == (False, {})
-    assert state.pop("streams", None) == (None if flags else 0)
     assert state == {"route": [server.endpoint], "held": False, "serving": True, "tcp": bool(flags)}
 
 

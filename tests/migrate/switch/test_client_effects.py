@@ -2,11 +2,15 @@
 
 from collections import Counter
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
+from pyetcd.migrate.preflight import source_metrics
 from pyetcd.migrate.runner import coordinator
 from pyetcd.migrate.switch.client_effects import describe_ended_calls, describe_silent_members, describe_undo_causes
 from pyetcd.migrate.switch.options import CutoverOptions
+from pyetcd.migrate.switch.proxy_control import Outcome, Proxies
+from pyetcd.migrate.switch.remaining_clients import RemainingClients
 from pyetcd.migrate.switch.voters import Voter
 
 
@@ -55,6 +59,28 @@ def test_only_a_silent_member_is_named(responds, expected):
 @pytest.mark.parametrize(("proxied", "expected"), [([1, 1, 2], ""), ([1, 1, 1, 1], "outside the proxy")])
 def test_stream_counts_as_direct_only_if_every_sample_shows_it(monkeypatch, proxied, expected):
     counts = iter(proxied)
-    monkeypatch.setattr(coordinator, "count_proxied_streams", lambda _: next(counts))
+    monkeypatch.setattr(Proxies, "count_streams", lambda _: next(counts))
     side = SimpleNamespace(name="the source", open_calls=lambda: Counter(Watch=2))
     assert_one_warning(coordinator.CutoverCoordinator._predict_undo(None, CutoverOptions(), side), expected)
+
+
+@pytest.mark.parametrize(
+    ("second", "expected"),
+    [
+        (Outcome("3 Connection to b closed.", True), 5),
+        (Outcome("unknown", True), None),
+        (Outcome("'streams' is not a valid address", True), None),
+        (Outcome("3 attempts failed"), None),
+    ],
+)
+def test_streams_have_a_total_only_if_every_proxy_counts_them(monkeypatch, second, expected):
+    monkeypatch.setattr(Proxies, "_send", lambda *_: {"a": Outcome("2", True), "b": second})
+    assert Proxies("etcd-proxy", "a,b").count_streams() == expected
+
+
+def test_repeated_samples_ask_a_silent_member_once(monkeypatch):
+    monkeypatch.setattr(source_metrics, "list_members", lambda _: [])
+    cluster = Mock(endpoints=["silent:2379"], http_get=Mock(return_value=None))
+    clients = RemainingClients("the source", cluster, CutoverOptions())
+    assert [clients.open_calls(), clients.open_calls()] == [None, None]
+    cluster.http_get.assert_called_once()

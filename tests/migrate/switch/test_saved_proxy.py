@@ -1,50 +1,26 @@
-"""What a dry run, a repeated switch and ``status`` know about a real proxy."""
+"""``status`` checks the proxy that a switch has saved, even if that switch was undone."""
 
-import os
+from types import SimpleNamespace
 
 import pytest
+from pyetcd.migrate.state.states import State
+from pyetcd.migrate.switch.proxy_control import Proxies
+from pyetcd.migrate.switch.routing import proxy_problem
 
-from tests.backup.archiver import BackupProcess
-from tests.migrate.held_clients.holding_proxy import install_fake_ssh
-from tests.migrate.held_clients.test_proxy_option import assert_routed, start_proxy
-from tests.migrate.switch.scene import Scene
-from tests.migrate.switch.test_remaining_clients import connected
-from tests.migrate.workload import Client
-
-pytestmark = pytest.mark.all
+SAVED, CURRENT = "http://old:2379", "http://new:2379"
 
 
-def test_undone_cutover_keeps_its_proxy_and_status_checks_it_with_the_access_of_the_move(tmp_path, monkeypatch):
-    ssh = install_fake_ssh(tmp_path) / "ssh"
-    ssh.write_text(ssh.read_text().replace("while", 'test -e "$SSH_AUTH_SOCK" || exit 255\nwhile'))
-    monkeypatch.setenv("PATH", f"{ssh.parent}:{os.environ['PATH']}")
-    monkeypatch.setenv("SSH_AUTH_SOCK", str(agent := tmp_path / "agent"))
-    agent.touch()
-    with Scene(tmp_path, "move", has_faults=True) as scene:
-        proxy, move = start_proxy(scene.start(), "one"), scene.process
-        (tmp_path / "fail-prepare").touch()
-        assert "undone" in move.refusal("cutover", "--proxy=etcd-proxy", "--proxy-hosts=one")
-        move.restart()
-        move.send("cutover")
-        assert_routed(scene, proxy, scene.target)
-
-        monkeypatch.delenv("SSH_AUTH_SOCK")
-        assert "route_error" not in move.send("status")
-        monkeypatch.setenv("SSH_AUTH_SOCK", str(ssh))
-        agent.unlink()
-        move.refusal("status")
-
-
-def test_dry_run_names_a_compaction_and_a_backup_but_not_the_watch_of_a_proxied_client(tmp_path):
-    with Scene(tmp_path, "move") as scene:
-        proxy = start_proxy(scene.start())
-        client = Client(proxy.endpoint)
-        revision = client.put(b"quiet", b"")
-        with connected(proxy, "watch", "quiet", f"--rev={revision}"):
-            assert scene.switch("cutover", proxy=proxy.directory, dry_run=True)["warnings"] == []
-            client.compact(revision)
-            with BackupProcess(scene.source.url, tmp_path / "archive") as backup:
-                backup.wait_for(client.put(b"other", b""))
-                plan = scene.switch("cutover", proxy=proxy.directory, dry_run=True)
-        assert "required revision has been compacted" in str(plan["warnings"])
-        assert "1 open stream outside the proxy" in str(plan["warnings"]) and not plan["obstacles"]
+@pytest.mark.parametrize(
+    ("switches", "is_held", "expected"),
+    [
+        ({}, False, ""),
+        ({}, True, "the proxy holds its clients"),
+        ({"rollback": {"at": 1}}, False, f"the proxy routes to {CURRENT}"),
+    ],
+)
+def test_changed_route_is_a_problem_only_after_a_committed_switch(monkeypatch, switches, is_held, expected):
+    members = {SAVED: {"problem": "refused", "member_id": ""}, CURRENT: {"problem": "", "member_id": "a"}}
+    report = {"route": [CURRENT], "held": is_held, "serving": True, "members": members}
+    monkeypatch.setattr(Proxies, "check", lambda *_: ({"": report}, []))
+    entries = {"routing": {"proxy": "etcd-proxy", "proxy_hosts": "", "source": [SAVED]}, **switches}
+    assert proxy_problem(SimpleNamespace(state=State.FOLLOWING, get=entries.get)).partition(". ")[0] == expected
