@@ -104,6 +104,30 @@ def test_released_leases_share_one_short_wait_and_are_revoked_when_a_long_outage
     assert 600 <= member.clock < 603 and member.asked[-3:] == ["LeaseRevoke"] * 3
 
 
+def test_queued_revocations_are_sent_concurrently_only_after_the_outage():
+    member, in_flight, waited = Member(), {}, []
+    session = member.space().session
+
+    async def respond_only_during_a_wait(key, work, seconds):
+        if key[0] != "revocation attempt":
+            return await work()
+        in_flight.setdefault(key, work)
+        if not seconds:
+            raise TimeoutError
+        waited.append(len(in_flight))
+        while in_flight:
+            await in_flight.popitem()[1]()
+
+    def release_more(name):
+        session.pending_revocations += range(2, 71)
+        member.before = lambda name: member.clock < 20 and refuse(name)
+        refuse(name)
+
+    member.run_shared, member.before = respond_only_during_a_wait, release_more
+    run(revoke_in_background(session, 1, 0.0))
+    assert set(waited[:-3]) == {1} and waited[-3:] == [32, 32, 5] and not session.pending_revocations
+
+
 def test_lease_is_revoked_if_it_is_released_while_the_previous_revocation_task_is_ending():
     member, ending = Member(), set()
     session = member.space().session

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from contextlib import suppress
 from functools import partial
+from math import inf
 
 from pyetcd import errors
 from pyetcd.pb import rpc_pb2 as rpc
@@ -17,6 +18,7 @@ from .rpc_methods import REVOKE
 from .session import Session
 
 ATTEMPT_SECONDS = 5.0
+MAX_CONCURRENT = 32  # The synchronous client needs a thread for each revocation in flight.
 
 
 async def revoke_in_background(session: Session, lease: int, wait: float) -> None:
@@ -32,15 +34,30 @@ async def revoke_in_background(session: Session, lease: int, wait: float) -> Non
 
 
 async def _revoke_pending(session: Session) -> None:
+    """Retry only the first revocation during an outage. After each response, send the next ones concurrently."""
     pending, delays = session.pending_revocations, backoff_delays(session.transport.random)
     while first := pending[:1]:
-        request = rpc.LeaseRevokeRequest(ID=first[0])
-        try:
-            await session.call(REVOKE, request, timeout=ATTEMPT_SECONDS, wait_for_ready=True, background=True)
-        except errors.Unavailable:
+        await _share_attempt(session, first[0], inf)
+        if first[0] in pending:
             await session.transport.pause(next(delays))
             continue
-        except errors.EtcdError:
-            """The lease is gone, or it expires because the client may not revoke it."""
-        with suppress(ValueError):  # Two threads can briefly work on the queue.
-            pending.remove(request.ID)
+        for lease in pending[:MAX_CONCURRENT]:
+            await _share_attempt(session, lease, 0.0)
+
+
+async def _share_attempt(session: Session, lease: int, wait: float) -> None:
+    with suppress(TimeoutError):
+        await session.transport.run_shared(("revocation attempt", lease), partial(_attempt, session, lease), wait)
+
+
+async def _attempt(session: Session, lease: int) -> None:
+    if lease not in session.pending_revocations:  # An earlier attempt has just ended.
+        return
+    request = rpc.LeaseRevokeRequest(ID=lease)
+    try:
+        await session.call(REVOKE, request, timeout=ATTEMPT_SECONDS, wait_for_ready=True, background=True)
+    except errors.Unavailable:
+        return
+    except errors.EtcdError:
+        """The lease is gone, or it expires because the client may not revoke it."""
+    session.pending_revocations.remove(lease)
