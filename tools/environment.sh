@@ -17,6 +17,9 @@ fail() { echo "pyetcd requires Python 3.11 or newer, but $1" >&2; exit 1; }
 
 # python3 can be too old, or too new for rocksdict, even if a suitable version is also installed.
 installed_python() {
+  case ${PYTHON:-} in *" "*) # This can be a command with arguments, such as "pyenv exec python".
+    each=$($PYTHON -c 'import sys; print(sys.executable)' 2>/dev/null) && PYTHON=$each ;;
+  esac
   for each in "${PYTHON:-python3}" python3 python3.13 python3.12 python3.11 python3.14 python; do
     supports_rocksdb "$each" && ! is_borrowed "$each" && echo "$each" && return
   done

@@ -136,6 +136,13 @@ def test_exported_python_variable_is_used_only_if_the_server_supports_that_versi
     assert action in subprocess.run(command, cwd=ROOT, env=variables, capture_output=True, text=True).stdout
 
 
+def test_exported_python_variable_with_arguments_selects_the_interpreter_that_it_runs(tmp_path):
+    programs = {"python3": python_version(11), "named": python_version(13), "launcher": "echo named"}
+    variables = {"PATH": write_programs(tmp_path, programs), "PYTHON": "launcher exec python"}
+    command = ["/bin/sh", f"{ROOT}/tools/environment.sh", ".venv"]
+    assert "3.13 -m venv" in subprocess.run(command, cwd=tmp_path, env=variables, capture_output=True, text=True).stdout
+
+
 def test_existing_venv_without_rocksdict_gets_a_supported_python_and_keeps_its_packages(tmp_path):
     (packages := write_environment(tmp_path, 15) / "lib/python3.15").mkdir(parents=True)
     output = make_environment(tmp_path, {"python3": python_version(14)}).stdout
