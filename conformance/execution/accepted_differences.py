@@ -12,7 +12,7 @@ from ..baseline import ANY, Baseline, Entry, read_baseline
 from ..case_format.allowed_differences import without_patch_number
 from ..case_format.case_files import load_all
 from ..case_format.compare import Difference, normalize_spaces
-from ..kubernetes_versions import NEW_VERSION
+from ..kubernetes_versions import NEW_GUARANTEE_SUFFIX, NEW_VERSION
 from ..wire.probe_endpoint import CannotTest
 from .runner import CaseResult
 
@@ -78,6 +78,9 @@ def remove_accepted(results: list[CaseResult], baseline: Baseline) -> set[str]:
         for guarantee in filter(result.is_checked.get, result.is_checked):
             tested.add(where := f"{result.case.name}: {guarantee}")
             if guarantee in result.violations:
+                versioned = Entry(where + NEW_GUARANTEE_SUFFIX, "guarantee")
+                if guarantee in result.unconfirmed and versioned in baseline.entries:
+                    where = versioned.where  # Whether a race gets the version's name varies between runs.
                 texts = result.request_errors if guarantee == "error_free" else []
                 kinds = {_stable(re.sub(r"\d+", "N", text)) for text in texts} or {ANY}
                 if not [kind for kind in kinds if not baseline.accepts(Entry(where, "guarantee", kind))]:

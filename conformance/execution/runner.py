@@ -51,6 +51,7 @@ class CaseResult:
     reproduction: list[str] = field(default_factory=list)  # the lines of a minimized sequence
     revision_offset: int = 0  # how far the server's revisions were ahead of those in the case
     request_errors: list[str] = field(default_factory=list)  # the distinct errors of concurrent clients
+    unconfirmed: set[str] = field(default_factory=set)  # the violations that may affect only Kubernetes 1.38
 
     @property
     def compared_steps(self) -> list[StepResult]:

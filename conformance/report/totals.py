@@ -180,7 +180,7 @@ class Report:
             f"the rest of {pluralize(unfinished, 'unfinished case')}": unfinished,
             pluralize(self.unselected, "unselected case"): self.unselected,
             "concurrent clients": "linearizable" not in self.is_checked,
-            "counts, streamed lists and leases under load (update the baseline)": not self.checks_all_fields
+            "conflicts, counts, streamed lists and leases under load (update the baseline)": not self.checks_all_fields
             and bool(self.is_checked),
             "slow readers and decreasing progress under load (update the baseline)": self.has_old_baseline
             and bool(self.is_checked),

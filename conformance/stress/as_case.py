@@ -38,5 +38,6 @@ def run_stress_case(
         seconds=time.monotonic() - start,
         violations={name: "; ".join(messages[:3]) for name, messages in violations.items()},
         request_errors=list(run.errors),
+        unconfirmed=run.unconfirmed,
         is_checked={name: name in checked for name in (*CHECKS, "log", *sorted(run.new_guarantees))},
     )

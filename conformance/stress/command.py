@@ -43,7 +43,7 @@ from ..terminal import pluralize, terminal
 from ..wire.client import Credentials, connect, describe_error
 from ..wire.probe_endpoint import ONLY_KUBERNETES, CannotTest, serves_only_kubernetes
 from .conflicts import find_false_conflict
-from .history import NEVER, Operation, WatchHistory, Write, transaction_keys
+from .history import CONFLICT, NEVER, Operation, WatchHistory, Write, transaction_keys
 from .ignored_versions import without_versions
 from .kubernetes_workload import KubernetesClient, WatchCacheClient, kubernetes_watchers
 from .linearizability import locate_violation
@@ -86,6 +86,7 @@ class Run:
     checker: ResponseChecker | None = None
     races: int = 0  # the number of completed rounds of conflicting requests
     new_guarantees: set[str] = field(default_factory=set)  # those that the requests of Kubernetes 1.38 exercised
+    unconfirmed: set[str] = field(default_factory=set)  # violated only by those requests, but not in both attempts
 
 
 def stress(arguments: argparse.Namespace) -> int:
@@ -134,6 +135,7 @@ def check_concurrency(
         return run, violations
     if run.watches and not any(watch.complete for watch in run.watches):  # That violation is already reported.
         load = replace(load, progress_timeout=LATE_EVENT_SECONDS)
+    observed = set(violations)
 
     def add_new_requests(suffix: bytes) -> dict[str, list[str]]:
         mixed = replace(load, uses_watch_cache=True, prefix=load.prefix[:-1] + suffix)
@@ -141,11 +143,13 @@ def check_concurrency(
         run.new_guarantees |= {name + NEW_GUARANTEE_SUFFIX for name in exercised_guarantees(part)}
         run.errors += part.errors
         run.new_errors += part.new_errors
+        observed.update(found)
         return found
 
     violations = merge_violations(violations, add_new_requests(b"-cached/"))
     distinct = [ERROR_FREE + NEW_GUARANTEE_SUFFIX] * bool(run.new_errors.keys() - run.errors.keys())
     violations = confirm_version(violations, partial(add_new_requests, b"-again/"), distinct)
+    run.unconfirmed = violations.keys() - observed
     run.new_guarantees |= {name for name in violations if name.endswith(NEW_GUARANTEE_SUFFIX)}
     if ERROR_FREE + NEW_GUARANTEE_SUFFIX not in violations:
         run.errors += run.new_errors
@@ -186,6 +190,8 @@ def _check_workload(
     finally:
         if stalled:
             stalled.close()
+    if not load.checks_all_fields:
+        run.history = [op for op in run.history if op.kind != CONFLICT]
     violations = merge_violations(find_violations(run), violations)
     if not load.checks_all_fields:
         run.checker = None
@@ -396,11 +402,16 @@ def store_violations(run: Run) -> dict[str, list[str]]:
     message, suspects = locate_violation(history, log, run.last)
     if any(op.is_new for op in suspects):  # This violation must not hide one of the older requests.
         found["linearizable" + NEW_GUARANTEE_SUFFIX] = [message]
-        history = [replace(op, result=None, end=NEVER) if op.is_new else op for op in history]
+        history = [_as_unjudged_write(op) if op.is_new else op for op in history]
         message, _ = locate_violation(history, log, run.last)
     if message := message or find_false_conflict(history, log):
         found["linearizable"] = [message]
     return found
+
+
+def _as_unjudged_write(op: Operation) -> Operation:
+    """Remove the response and the comparison, so that the write can only explain its event."""
+    return replace(op, kind="put" if op.kind == "cas" else op.kind, result=None, end=NEVER)
 
 
 def watch_violations(run: Run) -> dict[str, list[str]]:

@@ -47,7 +47,7 @@ def locate_violation(history: list[Operation], log: RevisionLog, last: float = N
                     senders = [op for op in history if event.pair and op.value == event.pair.value]
                     return f"{event} matches no client request", senders
                 previous = old.mod if (old := state.get(event.key)) else 0
-                if writer.kind == "cas" and not writer.is_new and writer.expected != previous:
+                if writer.kind == "cas" and writer.expected != previous:
                     return f"{writer} was applied although its comparison was false", [writer]
                 at_revision = [writer, *at_revision]
         before, state = state, _apply_events(state, log.get(revision, ()))

@@ -17,11 +17,12 @@ from ..case_format.schema import rpc_for
 from ..response_checker import ResponseChecker
 from ..targets.external.created_resources import CreatedResources
 from ..wire.client import Credentials
+from ..wire.probe_endpoint import is_unimplemented
 from .history import Pair, Write
 from .workload import FailoverClient, WorkloadConfig, to_pair
 
 ROUNDS_PER_SECOND, MAX_ROUNDS, MAX_RACERS = 6, 200, 6
-LEASED_ROUNDS = 3  # A server for Kubernetes may have no way to revoke these leases.
+LEASED_ROUNDS, SHORT_TTL = 3, 121  # A server for Kubernetes may have no way to list or revoke these leases.
 FIRST_LEASE, TTL = 0x7ACE0000, 3600
 READS = (rpc.RangeResponse, rpc.TxnResponse, rpc.DeleteRangeResponse)
 Request = tuple[str, Message]
@@ -90,15 +91,13 @@ class Races:
 
     def _leased_creations(self) -> None:
         """Grant leases and create different keys with them, as for Events. Every request must succeed."""
-        ttls = [TTL + number for number in range(self._count)]  # A server may use one ID for each TTL.
-        self._created.unnamed_leases.update(ttls)
-        grants = self._race([("Lease.LeaseGrant", rpc.LeaseGrantRequest(TTL=ttl)) for ttl in ttls])
+        ttls = [SHORT_TTL + number for number in range(self._count)]  # A server may use one ID for each TTL.
+        if not (grants := self._grant(ttls)):
+            return
         leases = [each.ID for each in grants]
-        self._created.leases.update(leases)
         if len(set(leases) - {0}) < len(ttls) or [each.TTL for each in grants if not each.error] != ttls:
             found = "; ".join(f"ID {each.ID} with TTL {each.TTL} {each.error}".strip() for each in grants)
             raise WrongRaceResult(f"simultaneous grants with the TTLs {ttls} returned {found}")
-        self._created.unnamed_leases.subtract(ttls)
         keys = [self._load.prefix[:-1] + b"-leased/%d.%d" % (self._rounds, each) for each in range(self._count)]
         self._created.keys.update(keys)
         puts = [rpc.PutRequest(key=key, value=key, lease=lease) for key, lease in zip(keys, leases, strict=True)]
@@ -110,6 +109,19 @@ class Races:
                 raise WrongRaceResult(f"the creation of {put.key.decode()} failed, although no client had written it")
             pair = Pair(put.value, write.header.revision, write.header.revision, 1, put.lease)
             self._check_read("creates of different keys", self._read(put.key), pair)
+
+    def _grant(self, ttls: list[int]) -> list[rpc.LeaseGrantResponse]:
+        """Grant leases, and record them for the cleanup. Return no response if the server has no LeaseGrant."""
+        self._created.unnamed_leases.update(ttls)
+        try:
+            grants = self._race([("Lease.LeaseGrant", rpc.LeaseGrantRequest(TTL=ttl)) for ttl in ttls])
+        except grpc.RpcError as error:
+            if not is_unimplemented(error):
+                raise
+            grants = []
+        self._created.leases.update(each.ID for each in grants)
+        self._created.unnamed_leases.subtract(ttls)  # Any other lease with such a TTL belongs to another client.
+        return grants
 
     def _unconditional_writes(self, key: bytes) -> None:
         puts = self._race([("KV.Put", rpc.PutRequest(key=key, prev_kv=True))] * self._count)

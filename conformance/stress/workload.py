@@ -35,7 +35,7 @@ class WorkloadConfig:
     - ``padding`` is the number of bytes that are added to each value.
     - ``kubernetes`` restricts the workload to the requests of the Kubernetes API server.
     - ``uses_watch_cache`` adds the requests of Kubernetes 1.38.
-    - ``checks_all_fields`` adds the less common requests, and the guarantee ``well_formed``.
+    - ``checks_all_fields`` adds the less common requests, the check of conflicts, and the guarantee ``well_formed``.
     - ``slow_readers`` adds watchers that fill the server's buffers.
     - ``allows_stale_progress`` accepts progress notifications whose revision decreases.
     - ``progress_timeout`` is the number of seconds in which watchers must reach the workload's last revision.

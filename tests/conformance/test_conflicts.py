@@ -2,9 +2,10 @@
 
 from contextlib import closing
 
+import grpc
 import pytest
 from pyetcd.conformance.stress.command import Run, store_violations, write_marker
-from pyetcd.conformance.stress.history import CONFLICT, ObservedEvent, Operation, Pair
+from pyetcd.conformance.stress.history import CONFLICT, NEVER, ObservedEvent, Operation, Pair
 from pyetcd.conformance.stress.kubernetes_workload import KubernetesClient
 from pyetcd.conformance.stress.races import Races, WrongRaceResult
 from pyetcd.conformance.stress.stalled_reader import StalledReader
@@ -91,3 +92,36 @@ def test_races_leave_no_unnamed_lease_for_the_cleanup_and_require_an_event_for_e
     assert not +created.unnamed_leases and not find_missing_write(log, races.writes)
     del log[4]
     assert "delete of 'stress/race0' at revision 4" in find_missing_write(log, races.writes)
+
+
+def test_wrong_grant_does_not_let_the_cleanup_claim_other_leases_with_its_ttl():
+    bug, created = Bug("Lease.LeaseGrant", response=lambda response, _: setattr(response, "TTL", 1)), CreatedResources()
+    with pytest.raises(WrongRaceResult, match="simultaneous grants"):
+        run_kubernetes_races(bug, created)
+    assert len(created.leases) == 2 and not +created.unnamed_leases
+
+
+def test_kubernetes_races_pass_on_a_server_without_lease_grant():
+    bug = Bug("Lease.LeaseGrant", response=lambda *_: [grpc.StatusCode.UNIMPLEMENTED])
+    run_kubernetes_races(bug, created := CreatedResources())
+    assert not +created.unnamed_leases
+
+
+def test_kubernetes_races_grant_only_leases_that_expire_within_minutes():
+    ttls = []
+    run_kubernetes_races(Bug("Lease.LeaseGrant", lambda request: ttls.append(request.TTL)), CreatedResources())
+    assert max(ttls) < 180
+
+
+def run_kubernetes_races(bug, created):
+    with Etcd() as etcd, tampering_proxy(etcd.endpoint, bugs=[bug]) as url:
+        load = WorkloadConfig(clients=2, kubernetes=True)
+        with closing(Races([url.removeprefix("http://")], None, load, created)) as races:
+            races.run_round()
+
+
+@pytest.mark.parametrize(("expected", "found"), [(2, []), (1, ["linearizable_1_38"])])
+def test_new_request_that_is_applied_despite_an_error_needs_a_true_comparison(expected, found):
+    unanswered = Operation(0, 20, NEVER, "cas", b"k", b"b", expected, is_new=True)
+    run = Run(1, [WRITES[0], unanswered, deletion()], log=LOG, last=4, kubernetes=True)
+    assert list(store_violations(run)) == found

@@ -1,10 +1,17 @@
 """The verdict gives the worst effect for each Kubernetes version, and claims only what the run has checked."""
 
 import json
+from unittest.mock import Mock
 
 import pytest
+from pyetcd.conformance.baseline import Baseline, Entry
 from pyetcd.conformance.cli import main
+from pyetcd.conformance.execution.accepted_differences import remove_accepted
+from pyetcd.conformance.stress import command
+from pyetcd.conformance.stress.as_case import run_stress_case
+from pyetcd.conformance.stress.history import CONFLICT, Operation
 from pyetcd.conformance.stress.version_evidence import confirm_version
+from pyetcd.conformance.stress.workload import WorkloadConfig
 
 from pyetcd.testing import Etcd
 from tests.conformance.planted.bugs import BUGS
@@ -138,6 +145,33 @@ def test_older_baseline_with_differences_skips_the_new_stress_checks_until_it_is
     path.write_text("\n".join(line for line in path.read_text().splitlines() if "concurrent" not in line))
     status, report, _ = run([bug], *cases, f"--baseline={path}")
     assert status == 0 and "update the baseline" in report["verdict"]
+
+
+@pytest.mark.parametrize(
+    ("parts", "is_accepted"),
+    [
+        (["", "resumable_1_38", ""], True),
+        (["", "resumable_1_38", "resumable"], False),
+        (["resumable", "resumable_1_38"], False),
+    ],
+)
+def test_baseline_entry_for_1_38_accepts_a_race_unless_an_older_request_has_it(parts, is_accepted, monkeypatch):
+    found = [(command.Run(1), {name: ["text"]} if name else {}) for name in parts]
+    monkeypatch.setattr(command, "_check_workload", Mock(side_effect=found))
+    result = run_stress_case(Mock(), 0, kubernetes=True)
+    assert list(result.violations) == ["resumable"]
+    remove_accepted([result], Baseline([Entry("concurrent/stress: resumable_1_38", "guarantee")]))
+    assert bool(result.violations) != is_accepted
+
+
+@pytest.mark.parametrize("checks_all_fields", [True, False])
+def test_conflicts_are_judged_unless_the_baseline_is_older(checks_all_fields, monkeypatch):
+    recorded = command.Run(1, [Operation(0, 0, 1, CONFLICT, b"k", result=(0,))], last=1, kubernetes=True)
+    monkeypatch.setattr(command, "run_workload", Mock(return_value=recorded))
+    load = WorkloadConfig(clients=1, kubernetes=True, checks_all_fields=checks_all_fields)
+    with Etcd() as etcd:
+        _, violations = command._check_workload(Mock(credentials=None), [etcd.endpoint], load, 0)
+    assert ("linearizable" in violations) == checks_all_fields
 
 
 def test_wrong_response_in_the_middle_of_a_fill_step_fails(run):
