@@ -8,6 +8,7 @@ import signal
 from collections import defaultdict
 from contextlib import suppress
 from pathlib import Path
+from string import Template
 
 import pytest
 
@@ -23,7 +24,14 @@ from tests.servers import UPSTREAM_ETCD
 from tests.upstream_tools import require_raft_extension, require_tool
 
 PAGE = "guides/migration/replication.md"
-COPY_PAGE = "guides/migration/one-time-copy.md"
+COPY_PAGE = "guides/migration/export.md"
+MOVE_PAGE = "guides/migration/move.md"
+COPY_TO_DIRECTORY, COPY_TO_CLUSTER = blocks(COPY_PAGE, "sh", "Copy a cluster once")
+ADDRESSES, PROXY, FIRST_PUT, START, RESTORE, CUTOVER, SECOND_PUT, ROLLBACK, COMPLETE, BACK_UP = (
+    with_relaxed_limits("rollback", with_relaxed_limits("cutover", block)) for block in blocks(MOVE_PAGE, "sh", "Steps")
+)
+EXISTING_SOURCE = ADDRESSES.replace(":22379", ":2379")
+GET = "etcdctl --endpoints=127.0.0.1:12379 get greeting\n"
 MIRROR_URLS = (
     "export ETCD_LISTEN_CLIENT_URLS=http://127.0.0.1:4379 ETCD_ADVERTISE_CLIENT_URLS=http://127.0.0.1:4379\n"
     "export ETCD_LISTEN_PEER_URLS=http://127.0.0.1:4380\n"
@@ -38,12 +46,7 @@ WRITE_AND_READ = (
 @pytest.mark.all
 def test_one_time_copy_from_the_migration_guide_produces_a_server_that_accepts_writes(tmp_path: Path) -> None:
     require_tool("etcd")
-    script = (
-        MIRROR_URLS
-        + commands(COPY_PAGE, "Copy a cluster once")
-        + "pyetcd --data-dir migrated.etcd &\n"
-        + WRITE_AND_READ
-    )
+    script = MIRROR_URLS + COPY_TO_DIRECTORY + "pyetcd --data-dir migrated.etcd &\n" + WRITE_AND_READ
     with EtcdProcess(UPSTREAM_ETCD, tmp_path / "old") as old:
         output = run_on_free_ports(script, tmp_path, source=old.endpoint)
     assert "The copy is complete and matches the source" in output and output.endswith("OK\n1\n")
@@ -65,11 +68,10 @@ def test_migration_guide_commands_can_complete_a_migration_even_after_a_rollback
 ) -> None:
     """The migrated cluster accepts writes after the second cutover."""
     require_tool("etcd")
-    start, cutover = blocks(PAGE, "sh", "Migrate without a proxy")
-    plan, *_, complete = blocks(PAGE, "sh", "Migrate a cluster")
-    cutover = with_relaxed_limits("cutover", cutover)
-    rollback = with_relaxed_limits("rollback", commands("reference/cutover.md", "Roll back"))
-    script = MIRROR_URLS + plan + start + WRITE_AND_READ + cutover + rollback + cutover + complete
+    plan = commands(PAGE, "Differences from a move").splitlines(keepends=True)[0]
+    start = commands(PAGE, "Migrate without a proxy")
+    cutover = CUTOVER.replace("--proxy etcd-proxy", "--fence none")
+    script = EXISTING_SOURCE + MIRROR_URLS + plan + start + WRITE_AND_READ + cutover + ROLLBACK + cutover + COMPLETE
     script += WRITE_AND_READ
     with EtcdProcess(UPSTREAM_ETCD, tmp_path / "old") as old:
         output = run_on_free_ports(script, tmp_path, source=old.endpoint)
@@ -81,7 +83,7 @@ def test_migration_guide_commands_can_complete_a_migration_even_after_a_rollback
 def test_copy_gets_another_voting_member_that_has_the_data(tmp_path: Path) -> None:
     require_tool("etcd")
     require_raft_extension()
-    script = f"etcdctl put a copied\n({MIRROR_URLS}{commands(COPY_PAGE, 'Copy a cluster once')})\n"
+    script = f"etcdctl put a copied\n({MIRROR_URLS}{COPY_TO_DIRECTORY})\n"
     steps = commands(COPY_PAGE, "Grow the copy to three members") + commands("guides/clustering.md", "Add a member")
     script += re.sub(r"export .*\n", "", steps).replace("etcdctl ", "etcdctl --endpoints=10.0.0.1:2379 ")
     script += "new() { etcdctl --endpoints=10.0.0.4:2379 $@; }\n"
@@ -103,8 +105,9 @@ def test_kubeadm_example_requires_a_client_certificate_and_causes_no_warning(tmp
         f"--listen-client-urls=https://{old.endpoint}",
         f"--listen-peer-urls=https://127.0.0.1:{old.peer_port}",
     )
-    script = commands(PAGE, "Keep mutual TLS").replace("/etc/kubernetes/pki/etcd", "pki")
-    put = "etcdctl --endpoints=https://127.0.0.1:4379 --cacert pki/ca.crt put a 1"
+    start = commands(PAGE, "Keep mutual TLS").replace("/etc/kubernetes/pki/etcd", "pki")
+    script = EXISTING_SOURCE.replace("http:", "https:") + start.replace(" &", " --forward-writes &")
+    put = "etcdctl --endpoints=https://10.0.0.1:4379 --cacert pki/ca.crt put a 1"
     script += f"pyetcd migrate status\n{put} --cert pki/peer.crt --key pki/peer.key\ntimeout 2 {put} || echo rejected\n"
     with old:
         output = run_on_free_ports(script, tmp_path, source=old.endpoint)
@@ -114,50 +117,83 @@ def test_kubeadm_example_requires_a_client_certificate_and_causes_no_warning(tmp
 @pytest.mark.all
 def test_mirror_guide_routes_the_proxy_to_the_new_member(tmp_path: Path) -> None:
     require_haproxy()
-    put = "etcdctl --endpoints=127.0.0.1:12379 put a {}\n".format
-    script = WITH_PROXY + blocks("guides/migration/move.md", "sh", "Move in lockstep")[0] + put(1) + MIRROR_URLS
-    script += with_relaxed_limits("cutover", commands(PAGE, "Migrate a cluster")) + put(2)
+    script = WITH_PROXY + EXISTING_SOURCE + PROXY + FIRST_PUT + MIRROR_URLS + commands(PAGE, "Differences from a move")
+    script += CUTOVER + SECOND_PUT + COMPLETE + GET.replace(":12379", ":4379")
     with upstream_server(tmp_path / "old") as old:
-        output = run_on_free_ports(script + "etcdctl --endpoints=127.0.0.1:4379 get a", tmp_path, source=old.endpoint)
-    assert output.endswith("a\n2\n")
+        output = run_on_free_ports(script, tmp_path, source=old.endpoint)
+    assert output.endswith("greeting\nmoved\n")
 
 
-def move_steps(start: str, restore: str, *rest: str) -> str:
-    """Join the blocks of a move, and wait between them as a reader would."""
-    wait = 'until grep -qs "{}" move.log; do sleep 0.1; done\n'.format
-    switches = with_relaxed_limits("rollback", with_relaxed_limits("cutover", "".join(rest)))
+def start_move(start: str, restore: str) -> str:
+    """Join the blocks that start a move and its target, and wait after each as a reader would."""
+    wait = 'until grep -qs "{}" move.log; do kill -0 $move; sleep 0.1; done\n'.format
     script = start.replace(" &", " >move.log & move=$!") + wait("snapshot restore") + restore
-    return script + wait("The target follows the source") + switches
+    return script + wait("The target follows the source")
+
+
+def with_upstream_etcd(restore: str) -> str:
+    return restore.replace("pyetcd snapshot", "etcdutl snapshot").replace("pyetcd ", "etcd ")
+
+
+def test_service_unit_has_the_same_command_as_the_steps_of_the_move() -> None:
+    (unit,) = blocks(MOVE_PAGE, "ini", "Run the move as a service")
+    service = unit.replace("\\\n", "").partition("/opt/pyetcd/bin/")[2].splitlines()[0]
+    start = Template(START.splitlines()[-1]).substitute(dict(line.split("=") for line in ADDRESSES.split()))
+    assert sorted([*service.split(), "&"]) == sorted(start.split())
 
 
 @pytest.mark.all
 def test_move_guide_ends_on_a_newer_etcd_with_the_same_revisions_and_no_pyetcd_process(tmp_path: Path) -> None:
     require_haproxy()
-    proxy, *steps = blocks("guides/migration/move.md", "sh", "Move in lockstep")
-    (unit,) = blocks("guides/migration/move.md", "ini", "Run the move as a service")
-    service = unit.replace("\\\n", "").partition("/opt/pyetcd/bin/")[2].splitlines()[0]
-    assert sorted([*service.split(), "&"]) == sorted(steps[0].splitlines()[-1].split())
-    script = f"{WITH_PROXY}{proxy}etcdctl --endpoints=127.0.0.1:12379 put a 1\n{move_steps(*steps)}"
+    script = WITH_PROXY + EXISTING_SOURCE + PROXY + FIRST_PUT + start_move(START, with_upstream_etcd(RESTORE))
+    script += CUTOVER + COMPLETE + BACK_UP
     script += "wait $move\netcdctl --endpoints=127.0.0.1:12379 get '' --prefix -w json\n"
     with EtcdProcess([str(require_tool("etcd-3.5"))], tmp_path / "old") as old:
         output = run_on_free_ports(script, tmp_path, source=old.endpoint)
-    assert '"kvs":[{"key":"YQ==","create_revision":2,"mod_revision":2,"version":1,"value":"MQ=="}]' in output
+    greeting = '{"key":"Z3JlZXRpbmc=","create_revision":2,"mod_revision":2,"version":1,"value":"aGVsbG8="}'
+    assert f'"kvs":[{greeting}]' in output
     assert [file.name for file in tmp_path.glob("*.db")] == ["after-move.db"]
 
 
 @pytest.mark.all
-def test_move_rehearsal_reads_the_targets_write_from_the_source_after_the_rollback(tmp_path: Path) -> None:
+def test_move_rehearsal_keeps_the_targets_write_after_the_rollback_and_the_completion(tmp_path: Path) -> None:
     require_tool("etcdctl")
     require_haproxy()
-    source, proxy, *steps = blocks("guides/migration/move.md", "sh", "Rehearse on one machine")
-    output = run_on_free_ports(WITH_PROXY + source + proxy + move_steps(*steps), tmp_path)
-    assert output.endswith("greeting\nmoved\n")
+    source = commands(MOVE_PAGE, "Before you begin") + 'until grep -qs "ready to serve" old.log; do sleep 0.1; done\n'
+    script = WITH_PROXY + source + ADDRESSES + PROXY + FIRST_PUT + start_move(START, RESTORE)
+    script += CUTOVER + SECOND_PUT + ROLLBACK + GET + CUTOVER + COMPLETE + BACK_UP + GET
+    assert run_on_free_ports(script, tmp_path).count("greeting\nmoved\n") == 2
 
 
 @pytest.mark.all
-def test_move_guide_copies_a_cluster_once(tmp_path: Path) -> None:
+@pytest.mark.parametrize("to_etcd", [False, True], ids=["pyetcd", "upstream etcd"])
+def test_move_with_mutual_tls_and_passwords_keeps_the_targets_write(tmp_path: Path, to_etcd: bool) -> None:
+    require_haproxy()
+    authority, old = Authority(tmp_path), upstream_server(tmp_path / "old")
+    authority.server("peer")
+    authority.issue("client", "client")
+    (tmp_path / "root.txt").write_text("secret\n")
+    old.flags += (
+        *member_flags(authority),
+        f"--listen-client-urls=https://{old.endpoint}",
+        f"--listen-peer-urls=https://127.0.0.1:{old.peer_port}",
+    )
+    proxy, start, restore = blocks(MOVE_PAGE, "sh", "Users and TLS")
+    plan = start.replace("migrate", "migrate plan").replace(" &", "")
+    script = WITH_PROXY + EXISTING_SOURCE + "etcdctl user add root:secret\netcdctl auth enable\n" + proxy + FIRST_PUT
+    script += plan + start_move(start, with_upstream_etcd(restore) if to_etcd else restore)
+    script += CUTOVER + SECOND_PUT + ROLLBACK + GET + CUTOVER + COMPLETE + BACK_UP + GET
+    login = "--cacert ca.crt --cert client.crt --key client.key --user root:secret"
+    script = re.sub(r"(?m)^etcdctl .*", rf"\g<0> {login}", script).replace("http:", "https:")
+    with old:
+        output = run_on_free_ports(script, tmp_path, source=old.endpoint)
+    assert output.count("greeting\nmoved\n") == 2
+
+
+@pytest.mark.all
+def test_one_time_copy_to_a_running_cluster_has_the_sources_key(tmp_path: Path) -> None:
     with upstream_server(tmp_path / "old") as old, upstream_server(tmp_path / "new") as new:
-        script = f"etcdctl put a 1\n{commands('guides/migration/move.md', 'Copy once')}etcdctl --endpoints=NEW get a\n"
+        script = f"etcdctl put a 1\n{COPY_TO_CLUSTER}etcdctl --endpoints=NEW get a\n"
         script = re.sub(r"NEW|10\.0\.0\.2:2379", new.endpoint.replace("127.0.0.1", "localhost"), script)
         output = run_on_free_ports(script, tmp_path, source=old.endpoint)
     assert "The copy is complete and matches the source" in output and output.endswith("a\n1\n")

@@ -26,6 +26,7 @@ from tests.upstream_tools import require_tool
 pytestmark = pytest.mark.all
 
 PAGE = "guides/migration/kubernetes.md"
+DEFINITIONS, START_PROXY, START_MOVE, RESTORE = blocks(PAGE, "sh", "Differences from a move")
 CONFIG_MAPS, EVENTS = config_maps_path("default"), "/api/v1/namespaces/default/events"
 
 
@@ -47,9 +48,8 @@ def shell(tmp_path):
                 "--experimental-watch-progress-notify-interval=5s &",
             )
         assert until(lambda: all(READY in (tmp_path / f"old{n}.log").read_text() for n in "123"))
-        definitions, start_proxy = blocks(PAGE, "sh", "Give the API servers a fixed address")
-        shell.definitions += definitions
-        shell.proxy_urls = [shell.start_proxy(node, start_proxy) for node in ("node1", "node2")]
+        shell.definitions += DEFINITIONS
+        shell.proxy_urls = [shell.start_proxy(node, START_PROXY) for node in ("node1", "node2")]
         yield shell
 
 
@@ -104,7 +104,10 @@ def await_following(data_dir):
     eventually("replication", follows)
 
 
-def switch_back_and_forth(shell, plane, cutover, rollback, complete):
+def switch_back_and_forth(shell, plane):
+    *_, cutover, _, rollback, complete, _ = blocks("guides/migration/move.md", "sh", "Steps")
+    (proxies,) = blocks("guides/migration/hold-clients.md", "text", "Proxies on several machines")
+    cutover = cutover.replace("--proxy etcd-proxy", proxies.strip())
     for block in (cutover, rollback, cutover, complete):
         shell.run(block)
         plane.await_writes()
@@ -113,22 +116,20 @@ def switch_back_and_forth(shell, plane, cutover, rollback, complete):
 
 def test_move_to_etcd_3_7_and_back_fails_no_request_and_loses_no_informer_event(shell):
     plane = BusyControlPlane(shell, shell.proxy_urls)
-    addresses, start, restore, *switches = blocks(PAGE, "sh", "Move to another etcd cluster")
-    shell.definitions += addresses
-    move = shell.start("move", start)
+    move = shell.start("move", START_MOVE)
     assert until((shell.folder / "seed.db").exists)
     plane.await_writes()
-    first_line, _, rest = restore.partition("\n")
+    first_line, _, rest = RESTORE.partition("\n")
     for n in "123":
         shell.start(f"new{n}", first_line.replace("new1", f"new{n}").replace(".11:", f".1{n}:") + "\n" + rest)
     await_following(shell.folder / "move")
-    switch_back_and_forth(shell, plane, *switches)
+    switch_back_and_forth(shell, plane)
     assert move.wait(120) == 0
 
 
 def test_move_to_pyetcd_and_back_fails_no_request_and_loses_no_informer_event(shell):
     plane = BusyControlPlane(shell, shell.proxy_urls[:1])
-    start, *switches = blocks(PAGE, "sh", "Move to pyetcd")
+    (start,) = blocks("guides/migration/replication.md", "sh", "Keep mutual TLS")
     shell.start("mirror", start)
     await_following(shell.folder / "mirror")
-    switch_back_and_forth(shell, plane, *switches)
+    switch_back_and_forth(shell, plane)
