@@ -42,11 +42,13 @@ class OverwriteCheck(SupervisedThread):
         source, identity = self._replication.source, self._preparer.identity
         for endpoint in self._preparer.recognized_endpoints:
             with suppress(grpc.RpcError, ClusterUnavailable, WrongCluster):  # Replication reports these failures.
+                cluster = source.for_endpoint(endpoint)
+                cluster.revision()  # The verification could miss an outage while it waits behind other threads.
                 try:
                     identity.check_request(endpoint, RANGE)
                 except WrongCluster as problem:
                     # A cluster that contradicts the facts from the startup check was replaced after that check.
-                    identity.check_connection(cluster := source.for_endpoint(endpoint))
+                    identity.check_connection(cluster)
                     return problem if cluster.revision() >= identity.revision else None
                 return None
         return None
