@@ -125,7 +125,7 @@ def test_queued_revocations_are_sent_concurrently_only_after_the_outage():
 
     member.run_shared, member.before = respond_only_during_a_wait, release_more
     run(revoke_in_background(session, 1, 0.0))
-    assert set(waited[:-3]) == {1} and waited[-3:] == [32, 32, 5] and not session.pending_revocations
+    assert waited == [32, 32, 5] and not session.pending_revocations
 
 
 def test_lease_is_revoked_if_it_is_released_while_the_previous_revocation_task_is_ending():

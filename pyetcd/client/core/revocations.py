@@ -36,12 +36,14 @@ async def revoke_in_background(session: Session, lease: int, wait: float) -> Non
 async def _revoke_pending(session: Session) -> None:
     """Retry only the first revocation during an outage. After each response, send the next ones concurrently."""
     pending, delays = session.pending_revocations, backoff_delays(session.transport.random)
+    started: list[int] = []
     while first := pending[:1]:
-        await _share_attempt(session, first[0], inf)
+        await (_share_attempt(session, first[0], inf) if first[0] in started else _attempt(session, first[0]))
         if first[0] in pending:
             await session.transport.pause(next(delays))
             continue
-        for lease in pending[:MAX_CONCURRENT]:
+        started = pending[:MAX_CONCURRENT]
+        for lease in started:
             await _share_attempt(session, lease, 0.0)
 
 
@@ -60,4 +62,5 @@ async def _attempt(session: Session, lease: int) -> None:
         return
     except errors.EtcdError:
         """The lease is gone, or it expires because the client may not revoke it."""
-    session.pending_revocations.remove(lease)
+    with suppress(ValueError):  # Two threads can briefly work on the queue.
+        session.pending_revocations.remove(lease)
