@@ -72,14 +72,13 @@ nav:
       - Migration:
           - guides/migration/overview.md
           - guides/migration/move.md
+          - guides/migration/kubernetes.md
+          - guides/migration/kine.md
+          - guides/migration/replication.md
           - guides/migration/hold-clients.md
           - guides/migration/check-applications.md
           - guides/migration/in-place.md
           - guides/migration/rolling-replacement.md
-          - guides/migration/replication.md
-          - guides/migration/kubernetes.md
-          - guides/migration/kine.md
-          - guides/migration/one-time-copy.md
           - guides/migration/export.md
           - guides/migration/compare.md
       - Test an application:
