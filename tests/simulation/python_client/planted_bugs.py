@@ -46,12 +46,12 @@ BUGS = {
         ClientLease, "_revoke", _revoke_only_before_the_countdown_ends, "nobody holds"
     ),
     "loss-is-reported-late": PlantedBug(
-        ClientLease, "_time_for_requests", property(_until_after_the_expiry), "overlap", first_seed=30
+        ClientLease, "_time_for_requests", property(_until_after_the_expiry), "overlap", first_seed=69
     ),
     "outage-ends-an-observation": PlantedBug(
-        LeaderWatch, "_read_again", LeaderWatch._read, "Observer program ended", first_seed=10
+        LeaderWatch, "_read_again", LeaderWatch._read, "Observer program ended", first_seed=35
     ),
     "registration-returns-late": PlantedBug(
-        service_registration, "delay_after", lambda error, delays: next(delays), "the registry has"
+        service_registration, "delay_after", lambda error, delays: next(delays), "the registry has", first_seed=74
     ),
 }
