@@ -112,7 +112,7 @@ def _help_paragraph(text: str) -> str:
 
 
 def _preformatted(text: str) -> str:
-    return f'<pre><code>{escape(text.rstrip())}</code></pre>\n'
+    return f"<pre><code>{escape(text.rstrip())}</code></pre>\n"
 
 
 def _entry(anchor: str, term: str, description: str) -> str:
