@@ -10,7 +10,7 @@ from contextlib import closing
 from pathlib import Path
 
 import grpc
-from pyetcd.emulated_versions import RELEASES
+from pyetcd.base.emulated_versions import RELEASES
 from pyetcd.grpc_client.credentials import BadCertificate
 from rich.console import Console
 from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeElapsedColumn

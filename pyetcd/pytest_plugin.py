@@ -353,7 +353,7 @@ def etcd_cluster(etcd_release: str, request: pytest.FixtureRequest) -> Iterator[
 
 
 def _require_rocksdb(advice: str) -> None:
-    from pyetcd.installation import RocksDBMissing, require_rocksdb
+    from pyetcd.base.installation import RocksDBMissing, require_rocksdb
 
     try:
         require_rocksdb()

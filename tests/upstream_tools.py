@@ -13,7 +13,7 @@ from typing import NoReturn
 
 import pytest
 
-from pyetcd.installation import NEWEST_ROCKSDB_PYTHON
+from pyetcd.base.installation import NEWEST_ROCKSDB_PYTHON
 
 ROOT = Path(__file__).resolve().parent.parent
 TOOLS_DIRECTORY = ROOT / ".peers" / "bin"

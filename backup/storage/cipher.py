@@ -10,7 +10,7 @@ from typing import BinaryIO
 
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
-from pyetcd.encryption_keys import SALT_BYTES, derive_key, key_check
+from pyetcd.base.encryption_keys import SALT_BYTES, derive_key, key_check
 
 from ..errors import CorruptArchive
 

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager, suppress
 from pathlib import Path
 
-from pyetcd.durable_files import sync_directory
+from pyetcd.base.durable_files import sync_directory
 from pyetcd.errors import naming
 
 from ..errors import ArchiveFileMissing, ArchiveInUse

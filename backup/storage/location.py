@@ -10,7 +10,7 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
-from pyetcd.installation import install_command
+from pyetcd.base.installation import install_command
 from pyetcd.remote_cluster.recent_errors import ErrorTracker
 
 from ..errors import BackupError

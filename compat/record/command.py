@@ -112,7 +112,7 @@ def _add_listener_tls(parser: argparse.ArgumentParser) -> None:
 
 def run(arguments: argparse.Namespace) -> int:
     """Record client traffic until a signal stops the process, and return the exit status."""
-    from pyetcd.encryption_keys import KeyFileError
+    from pyetcd.base.encryption_keys import KeyFileError
     from pyetcd.remote_cluster.errors import ClusterError
     from pyetcd.traffic_recording.records import RecordingError
 

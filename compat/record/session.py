@@ -19,7 +19,7 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Any
 
-from pyetcd.encryption_keys import read_key
+from pyetcd.base.encryption_keys import read_key
 from pyetcd.go_compat.sizes import human_bytes
 from pyetcd.launch.python_subprocess import python_module
 from pyetcd.remote_cluster.connection_flags import access_from_args

@@ -8,8 +8,8 @@ from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
 
+from pyetcd.base.encryption_keys import KeyFileError, read_key
 from pyetcd.conformance.report.write_reports import check_reports_writable
-from pyetcd.encryption_keys import KeyFileError, read_key
 from pyetcd.traffic_recording.reader import Recording
 from pyetcd.traffic_recording.records import RecordingError
 

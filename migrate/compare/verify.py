@@ -12,7 +12,7 @@ from abc import ABC, abstractmethod
 from functools import partial
 from typing import Any
 
-from pyetcd.durable_files import write_atomically
+from pyetcd.base.durable_files import write_atomically
 from pyetcd.remote_cluster.client import ClusterClient
 from pyetcd.remote_cluster.errors import ClusterUnavailable
 from pyetcd.remote_cluster.recent_errors import ErrorTracker

@@ -6,7 +6,7 @@ import json
 from contextlib import suppress
 from pathlib import Path
 
-from pyetcd.durable_files import append_line
+from pyetcd.base.durable_files import append_line
 
 FILE_NAME = "foreign-keys.jsonl"
 

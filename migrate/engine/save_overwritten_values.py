@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 
-from pyetcd.durable_files import sync_directory
+from pyetcd.base.durable_files import sync_directory
 from pyetcd.pb import kv_pb2 as kvpb
 
 FILE_NAME = "replaced.jsonl"

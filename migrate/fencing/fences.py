@@ -15,7 +15,7 @@ from threading import Event
 from typing import Any, Protocol
 
 import grpc
-from pyetcd.durable_files import write_atomically
+from pyetcd.base.durable_files import write_atomically
 from pyetcd.pb import auth_pb2 as authpb
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.auth import AUTH, auth_status

@@ -6,7 +6,7 @@ import re
 from collections.abc import Collection, Iterator
 from functools import partial
 
-from pyetcd.emulated_versions import CURRENT
+from pyetcd.base.emulated_versions import CURRENT
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.versions import Feature, PyetcdSides, crossed_changes, describe_upgrade
 

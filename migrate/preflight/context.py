@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal
 
-from pyetcd.emulated_versions import CURRENT
+from pyetcd.base.emulated_versions import CURRENT
 
 from .facts import ClusterFacts
 from .results import Finding

@@ -11,7 +11,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from pyetcd.memory_sizing import estimate_memory, memory_limit, value_cache_limit
+from pyetcd.base.memory_sizing import estimate_memory, memory_limit, value_cache_limit
 
 from ..formatting import format_size
 from .context import Context

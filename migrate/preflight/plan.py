@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from pyetcd.emulated_versions import CURRENT
+from pyetcd.base.emulated_versions import CURRENT
 from pyetcd.remote_cluster.client import ClusterClient
 
 from .context import Context

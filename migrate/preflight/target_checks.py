@@ -9,8 +9,8 @@ from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
 
+from pyetcd.base.log_interface import NO_LOG
 from pyetcd.grpc_client.key_ranges import prefix_range
-from pyetcd.log_interface import NO_LOG
 from pyetcd.remote_cluster.client import ClusterClient
 from pyetcd.remote_cluster.endpoint_selection import explain_unusable
 from pyetcd.remote_cluster.recent_errors import ErrorTracker

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from pyetcd.emulated_versions import CURRENT
+from pyetcd.base.emulated_versions import CURRENT
 from pyetcd.remote_cluster.client import AccessSettings
 
 

@@ -26,7 +26,7 @@ from threading import RLock
 from typing import Any, ClassVar, Unpack
 from weakref import finalize
 
-from pyetcd.durable_files import replace, sync_directory, write_atomically
+from pyetcd.base.durable_files import replace, sync_directory, write_atomically
 from pyetcd.errors import naming
 
 from ..errors import MigrateError

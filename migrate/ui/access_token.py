@@ -5,7 +5,7 @@ from __future__ import annotations
 import secrets
 from pathlib import Path
 
-from pyetcd.durable_files import write_atomically
+from pyetcd.base.durable_files import write_atomically
 
 
 def load_or_create_token(folder: Path) -> str:

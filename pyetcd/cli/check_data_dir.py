@@ -7,10 +7,10 @@ import sys
 import time
 from collections.abc import Sequence
 
+from pyetcd.base.installation import RocksDBMissing, require_rocksdb
 from pyetcd.command_line.parser import CommandParser
 from pyetcd.command_line.terminal import can_redraw
 from pyetcd.errors import sentence
-from pyetcd.installation import RocksDBMissing, require_rocksdb
 from pyetcd.server.datadir.check.directory import CannotCheck, check_directory
 from pyetcd.server.datadir.check.report import Part, Report
 

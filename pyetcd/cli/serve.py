@@ -7,6 +7,7 @@ import os
 import sys
 from collections.abc import Sequence
 
+from pyetcd.base.emulated_versions import RELEASES
 from pyetcd.cli.etcd_process_name import is_etcd_alias, show_as_etcd
 from pyetcd.cli.server_help import HELP_FOOTER, USAGE, help_text, overview_text, version_text
 from pyetcd.cli.startup_error import (
@@ -17,7 +18,6 @@ from pyetcd.cli.startup_error import (
     report_fatal_exit,
     report_startup_failure,
 )
-from pyetcd.emulated_versions import RELEASES
 from pyetcd.operations.config.command_line import HelpRequested, UsageError, parse_command_line
 from pyetcd.operations.config.experimental_flags import translate_flag
 from pyetcd.operations.config.raw_flag_values import FatalExit, Settings
@@ -56,7 +56,7 @@ def _start(command: Sequence[str], settings: Settings) -> int:
     # These imports are local so that `--version` stays fast. Imports and loading the database create only long-lived
     # objects, so garbage collection is disabled until server/process/serve.py has frozen those objects.
     gc.disable()
-    from pyetcd.installation import require_rocksdb
+    from pyetcd.base.installation import require_rocksdb
     from pyetcd.server.process.signals import exit_on_stop_signals, exit_process
 
     exit_on_stop_signals()

@@ -10,12 +10,12 @@ import json
 import sys
 from collections.abc import Callable, Sequence
 
+from pyetcd.base.installation import require_rocksdb
 from pyetcd.cli.snapshot_save import add_save
 from pyetcd.command_line.parser import CommandParser
 from pyetcd.errors import ConfigError, DiskFailure, sentence
 from pyetcd.go_compat.flag_values import ValueSyntaxError, parse_bool, parse_uint
 from pyetcd.go_compat.sizes import human_bytes
-from pyetcd.installation import require_rocksdb
 from pyetcd.operations.config.initial_cluster import single_node_cluster
 from pyetcd.operations.config.urls import parse_url, parse_urls
 from pyetcd.server.datadir.offline_reader import CannotReadMember

@@ -12,9 +12,9 @@ from collections.abc import Sequence
 from functools import partial
 from importlib.util import find_spec
 
+from pyetcd.base.installation import install_command
 from pyetcd.command_line.parser import CommandParser
 from pyetcd.command_line.terminal import can_redraw
-from pyetcd.installation import install_command
 from pyetcd.launch.tools import PACKAGES, tools_directory
 
 

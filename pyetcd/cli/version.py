@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from pyetcd.base.emulated_versions import RELEASES
+from pyetcd.base.installation import HAS_ROCKSDB, is_compiled, raft_extension_advice
 from pyetcd.cli.build_info import find_commit
 from pyetcd.command_line.parser import CommandParser
 from pyetcd.consensus.raft.rust_extension_check import StaleExtension, check_extension
-from pyetcd.emulated_versions import RELEASES
-from pyetcd.installation import HAS_ROCKSDB, is_compiled, raft_extension_advice
 from pyetcd.operations.config.flags import FLAGS
 from pyetcd.version import PYETCD_VERSION, go_arch, go_os, runtime_label
 

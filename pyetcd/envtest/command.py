@@ -8,6 +8,7 @@ import secrets
 from collections.abc import Sequence
 from contextlib import suppress
 
+from pyetcd.base.installation import require_rocksdb
 from pyetcd.command_line.option_types import Duration, Integer
 from pyetcd.command_line.parser import CommandParser
 from pyetcd.envtest.duplicates.search import LONG_LAG_SECONDS, find_duplicates
@@ -15,7 +16,6 @@ from pyetcd.envtest.programs import API_SERVER, CONTROLLER_MANAGER, find_program
 from pyetcd.envtest.run_directory import RunSettings
 from pyetcd.envtest.single_run import COMMAND, finished_run, report
 from pyetcd.envtest.suite import CannotStart
-from pyetcd.installation import require_rocksdb
 
 CANNOT_START = 127
 

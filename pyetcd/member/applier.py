@@ -12,10 +12,10 @@ from collections.abc import Callable, Iterator
 from math import inf
 from typing import Any, Final, Protocol
 
+from pyetcd.base.log_interface import LineLog
 from pyetcd.consensus.raft.conf_change import decode_conf_change
 from pyetcd.consensus.raft.wal_records import Entry, EntryType
 from pyetcd.errors import DiskFailure, EtcdError, NoSpace
-from pyetcd.log_interface import LineLog
 from pyetcd.member.constructor_arguments import State
 from pyetcd.member.latency_metrics import RequestTimings
 from pyetcd.member.lifecycle import Availability, Event

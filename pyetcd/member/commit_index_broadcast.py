@@ -19,8 +19,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
+from pyetcd.base.event_loop_interface import EventLoop
 from pyetcd.consensus.raft.wal_records import Entry
-from pyetcd.event_loop_interface import EventLoop
 from pyetcd.member.proposal import Proposal
 
 MAX_DELAY: Final = 0.003

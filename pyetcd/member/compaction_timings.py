@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from pyetcd.latency_histogram import Histogram, exponential_buckets
+from pyetcd.base.latency_histogram import Histogram, exponential_buckets
 from pyetcd.member.compactor import Compactor
 from pyetcd.state.mvcc.compaction import Compaction
 

@@ -6,10 +6,10 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Protocol
 
+from pyetcd.base.event_loop_interface import EventLoop, WaitingCall
+from pyetcd.base.log_interface import NO_LOG, LineLog
 from pyetcd.consensus.raft.ready import Ready
 from pyetcd.errors import EtcdError
-from pyetcd.event_loop_interface import EventLoop, WaitingCall
-from pyetcd.log_interface import NO_LOG, LineLog
 from pyetcd.state.apply.state_machine import StateMachine
 from pyetcd.state.mvcc.backend import Backend
 from pyetcd.state.mvcc.compaction import Compaction

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from pyetcd.base.log_interface import LineLog
 from pyetcd.consensus.raft.engine import Engine, Role
-from pyetcd.log_interface import LineLog
 
 
 class ElectionLog:

@@ -11,8 +11,8 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator
 from typing import Any, Final
 
+from pyetcd.base.latency_histogram import Histogram, exponential_buckets
 from pyetcd.errors import Compacted, EtcdError
-from pyetcd.latency_histogram import Histogram, exponential_buckets
 from pyetcd.member.proposal import Proposal, Result
 
 APPLY_BOUNDS: Final = exponential_buckets(0.0001, 20)

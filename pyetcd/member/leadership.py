@@ -32,9 +32,9 @@ from functools import partial
 from math import inf
 from typing import Any, Final, Protocol
 
+from pyetcd.base.event_loop_interface import WaitingCall, abort_on_error
+from pyetcd.base.log_interface import LineLog
 from pyetcd.errors import ApplyWaitTimeout, EtcdError, NotPrimaryLessor, Timeout, TooManyRequests
-from pyetcd.event_loop_interface import WaitingCall, abort_on_error
-from pyetcd.log_interface import LineLog
 from pyetcd.member.constructor_arguments import Limits, Loop
 from pyetcd.member.election_logging import ElectionLog
 from pyetcd.member.lease_revoker import LeaseRevoker

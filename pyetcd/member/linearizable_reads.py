@@ -9,11 +9,11 @@ from collections import deque
 from collections.abc import Callable, Iterable
 from typing import Final
 
+from pyetcd.base.event_loop_interface import WaitingCall
+from pyetcd.base.log_interface import NO_LOG, LineLog
 from pyetcd.consensus.raft.ready import ReadState
 from pyetcd.errors import EtcdError, LeaderChanged, NoLeader, Timeout, TooManyRequests
-from pyetcd.event_loop_interface import WaitingCall
 from pyetcd.go_compat.flag_values import format_duration
-from pyetcd.log_interface import NO_LOG, LineLog
 from pyetcd.member.constructor_arguments import Loop
 from pyetcd.member.queue_limits import MAX_READ_BYTES, REQUEST_OVERHEAD
 from pyetcd.member.raft_state import Consensus

@@ -16,11 +16,11 @@ from typing import Any, Final
 
 from google.protobuf.message import Message
 
+from pyetcd.base.event_loop_interface import WaitingCall, abort_on_error
 from pyetcd.consensus.raft.conf_change import ConfChange, encode_conf_change
 from pyetcd.consensus.raft.engine import Engine, Role
 from pyetcd.consensus.raft.ready import Ready
 from pyetcd.errors import DiskFailure, EtcdError, NotPrimaryLessor, RequestTooLarge, Stopped, TooManyRequests
-from pyetcd.event_loop_interface import WaitingCall, abort_on_error
 from pyetcd.member.applier import STALL_POLL_SECONDS, Applier
 from pyetcd.member.commit_index_broadcast import CommitBroadcaster
 from pyetcd.member.constructor_arguments import Limits, Loop, MemberCallbacks, State, Wal

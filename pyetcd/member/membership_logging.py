@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from typing import Final
 
+from pyetcd.base.log_interface import LineLog
 from pyetcd.consensus.raft.conf_change import ConfChange, ConfChangeType
-from pyetcd.log_interface import LineLog
 from pyetcd.state.cluster.membership import MemberInfo, Membership
 
 CHANGE_NAMES: Final[dict[int, str]] = {

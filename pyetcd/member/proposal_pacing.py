@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from pyetcd.event_loop_interface import EventLoop
+from pyetcd.base.event_loop_interface import EventLoop
 
 MAX_WAIT: Final = 0.01
 """Seconds after a batch was submitted until the next batch is submitted in any case."""

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from pyetcd.cluster_version import FIRST_VERSION, ClusterVersion, next_version, parse_stored
+from pyetcd.base.cluster_version import FIRST_VERSION, ClusterVersion, next_version, parse_stored
 from pyetcd.errors import DiskFailure, EtcdError
 from pyetcd.member.member import Member
 from pyetcd.member.proposal import Result

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import grpc
 
-from pyetcd.durable_files import sync_directory
+from pyetcd.base.durable_files import sync_directory
 from pyetcd.errors import naming
 from pyetcd.pb import rpc_pb2 as rpc
 

@@ -55,7 +55,7 @@ def _flag_problems(config: Config) -> Iterator[str]:
         except OSError as error:
             yield f"cannot open --access-log: {sentence(error)}"
     if config.record_dir and config.record_encryption_key_file:
-        from pyetcd.encryption_keys import KeyFileError, read_key
+        from pyetcd.base.encryption_keys import KeyFileError, read_key
 
         try:
             read_key(config.record_encryption_key_file)

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from pyetcd.base.memory_sizing import BASE_BYTES, BYTES_PER_KEY, raft_log_limit, value_cache_limit
 from pyetcd.go_compat.sizes import human_bytes
-from pyetcd.memory_sizing import BASE_BYTES, BYTES_PER_KEY, raft_log_limit, value_cache_limit
 from pyetcd.operations.logs.logger import Logger
 
 _VALUE_BYTES = 1000  # the assumed size of a value

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from functools import partial
 
+from pyetcd.base.latency_histogram import Histogram
 from pyetcd.consensus.raft.ready import Ready
 from pyetcd.consensus.raft.wal_records import ConfState
-from pyetcd.latency_histogram import Histogram
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.memory_backend import MemoryBackend
 from pyetcd.storage.bbolt_size_estimate import COUNTED_BUCKETS, SizeEstimate, leaf_bytes

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-from pyetcd.event_loop_interface import INTERNAL_ERROR, WaitingCall
+from pyetcd.base.event_loop_interface import INTERNAL_ERROR, WaitingCall
 from pyetcd.transport.net.twisted_event_loop import Reactor, cancel, soon_function
 
 

@@ -14,7 +14,7 @@ from collections.abc import Iterator
 from itertools import chain, repeat
 from typing import Any
 
-from pyetcd.installation import HAS_ROCKSDB
+from pyetcd.base.installation import HAS_ROCKSDB
 
 if HAS_ROCKSDB:
     from rocksdict import Rdict, ReadOptions

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from typing import Final
 
-from pyetcd.installation import HAS_ROCKSDB
+from pyetcd.base.installation import HAS_ROCKSDB
 
 if HAS_ROCKSDB:
     from rocksdict import BlockBasedOptions, Cache, DBCompressionType, Options

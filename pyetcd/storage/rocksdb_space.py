@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 from typing import Final
 
-from pyetcd.installation import HAS_ROCKSDB
+from pyetcd.base.installation import HAS_ROCKSDB
 from pyetcd.storage.directory_handle import resolve_fd_paths
 from pyetcd.storage.rocksdb_reader import RocksReader
 

@@ -8,8 +8,8 @@ from __future__ import annotations
 from time import perf_counter
 from typing import Final
 
-from pyetcd.installation import HAS_ROCKSDB
-from pyetcd.latency_histogram import Histogram
+from pyetcd.base.installation import HAS_ROCKSDB
+from pyetcd.base.latency_histogram import Histogram
 
 if HAS_ROCKSDB:
     from rocksdict import Rdict

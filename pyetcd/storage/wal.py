@@ -22,10 +22,10 @@ import time
 from collections.abc import Callable, Sequence
 from typing import Final
 
+from pyetcd.base.latency_histogram import Histogram
 from pyetcd.consensus.raft.ready import Ready
 from pyetcd.consensus.raft.wal_records import Entry, HardState, encode_conf_state, encode_hard_state
 from pyetcd.errors import DiskFailure
-from pyetcd.latency_histogram import Histogram
 from pyetcd.pb.varint import varint
 from pyetcd.storage.directory_handle import resolve_fd_paths
 from pyetcd.storage.file_ops import FileOps

@@ -11,8 +11,8 @@ from os.path import abspath
 from pathlib import Path
 from typing import Any, Self, TypeVar
 
+from pyetcd.base.lease_expiry_hooks import expired_leases
 from pyetcd.launch.ports import free_port
-from pyetcd.lease_expiry_hooks import expired_leases
 from pyetcd.operations.config.config import Config
 from pyetcd.server.bootstrap import open_member
 from pyetcd.testing.background_loop import BackgroundLoop

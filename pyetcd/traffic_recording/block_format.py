@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
-from pyetcd.encryption_keys import SALT_BYTES, derive_key
+from pyetcd.base.encryption_keys import SALT_BYTES, derive_key
 
 from .records import RecordingError
 

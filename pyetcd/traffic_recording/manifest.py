@@ -8,7 +8,7 @@ from dataclasses import asdict, dataclass, fields
 from pathlib import Path
 from typing import Any, Final
 
-from pyetcd.durable_files import write_atomically
+from pyetcd.base.durable_files import write_atomically
 
 from .records import RecordingError
 

@@ -14,7 +14,7 @@ from typing import Final
 
 from google.protobuf.message import DecodeError
 
-from pyetcd.encryption_keys import key_check
+from pyetcd.base.encryption_keys import key_check
 from pyetcd.errors import naming
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.kv_pb2 import Event

@@ -12,7 +12,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from pyetcd.encryption_keys import key_check
+from pyetcd.base.encryption_keys import key_check
 from pyetcd.errors import naming
 
 from .block_encoder import CallLog, ChangeLog, encode_end

@@ -8,7 +8,7 @@ import sys
 
 import pytest
 
-from pyetcd import installation
+from pyetcd.base import installation
 from tests.servers import WITHOUT_ENGINE
 from tests.upstream_tools import ROOT
 

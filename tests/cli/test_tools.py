@@ -95,7 +95,7 @@ def test_available_programs_are_installed_and_the_others_are_named(install):
     ("installer", "command"), [("pip", "-m pip install py-rattler"), ("uv", "`uv pip install --python")]
 )
 def test_missing_extra_prints_the_command_of_the_installer(installer, command, monkeypatch, capsys):
-    monkeypatch.setattr("pyetcd.installation._metadata", lambda name: installer)
+    monkeypatch.setattr("pyetcd.base.installation._metadata", lambda name: installer)
     monkeypatch.setitem(sys.modules, "rattler", None)
     assert main(["tools", "install"]) == 1 and command in capsys.readouterr().err
 

@@ -9,7 +9,7 @@ import pytest
 
 from pyetcd.api.rpc.cluster import ClusterService
 from pyetcd.api.rpc.learner_promotion import promote
-from pyetcd.cluster_version import ClusterVersion, Downgrade
+from pyetcd.base.cluster_version import ClusterVersion, Downgrade
 from pyetcd.errors import LeaderChanged, LearnerNotReady, MemberNotFound, Timeout
 from pyetcd.member.linearizable_reads import PendingReads
 from pyetcd.member.member import Member

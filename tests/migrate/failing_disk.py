@@ -15,7 +15,7 @@ from pathlib import Path
 from threading import Lock
 from typing import Any
 
-from pyetcd import durable_files
+from pyetcd.base import durable_files
 from pyetcd.cli.main import main
 
 

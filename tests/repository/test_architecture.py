@@ -17,10 +17,10 @@ import pytest
 from tests.repository.source_files import ROOT, TOOLS, modules
 
 LAYERS = {
-    "errors": 0, "version": 0, "emulated_versions": 0, "go_compat": 0, "launch": 0, "log_interface": 0, "cgroups": 0,
-    "response_pause": 0, "memory_sizing": 1,
-    "lease_expiry_hooks": 0, "latency_histogram": 0, "command_line": 0, "encryption_keys": 0, "installation": 0,
-    "pb": 1, "event_loop_interface": 1, "cluster_version": 1, "durable_files": 1,
+    "errors": 0, "version": 0, "go_compat": 0, "launch": 0, "command_line": 0, "pb": 1,
+    "base.cgroups": 0, "base.emulated_versions": 0, "base.encryption_keys": 0, "base.installation": 0,
+    "base.latency_histogram": 0, "base.lease_expiry_hooks": 0, "base.log_interface": 0, "base.response_pause": 0,
+    "base.cluster_version": 1, "base.durable_files": 1, "base.event_loop_interface": 1, "base.memory_sizing": 1,
     "transport.tls": 2, "transport.http2": 3, "transport.net": 4,
     "webui": 2, "traffic_recording": 2, "grpc_client": 5, "client": 6, "remote_cluster": 6,
     "consensus.raft": 7, "consensus.rafthttp": 8,
@@ -39,10 +39,10 @@ MIGRATION_LAYERS = {
     "state": 1, "source": 2, "compare": 3, "engine": 4, "fencing": 5, "preflight": 6, "switch": 7, "runner": 8, "ui": 9,
     "methods.mirror": 10, "methods.move": 10, "methods.export": 10, "methods.replace": 10,
 }  # fmt: skip
-GROUPS = {"transport", "consensus", "state", "api", "operations"}
-"""Packages that contain only other packages."""
+GROUPS = {"base", "transport", "consensus", "state", "api", "operations"}
+"""Packages whose parts each have their own layer."""
 CORE = {
-    "errors", "go_compat", "pb", "cluster_version", "latency_histogram", "transport.http2", "consensus.raft",
+    "errors", "go_compat", "pb", "base.cluster_version", "base.latency_histogram", "transport.http2", "consensus.raft",
     "state.mvcc", "state.watch", "state.lease", "state.auth", "state.cluster", "state.apply",
 }  # fmt: skip
 FORBIDDEN_IN_CORE = {
@@ -51,14 +51,16 @@ FORBIDDEN_IN_CORE = {
 }  # fmt: skip
 PROCESS_WIDE = {"signal", "gc", "resource"}  # These modules affect the entire process, which several servers may share.
 ALLOWED_IN_TOOLS = {
-    "errors", "pb", "version", "launch", "grpc_client", "remote_cluster", "webui", "durable_files", "command_line",
-    "encryption_keys", "go_compat", "log_interface", "cgroups", "memory_sizing", "installation", "emulated_versions",
+    "errors", "pb", "version", "launch", "grpc_client", "remote_cluster", "webui", "command_line", "go_compat",
+    "base.cgroups", "base.durable_files", "base.emulated_versions", "base.encryption_keys", "base.installation",
+    "base.log_interface", "base.memory_sizing",
 }  # fmt: skip
 ALLOWED_IN_COMPAT = ALLOWED_IN_TOOLS | {
     "traffic_recording", "transport.tls", "transport.http2", "transport.net", "backup", "conformance",
 }  # fmt: skip
 """Recording needs a proxy, and replay restores snapshots and compares responses as the other tools do."""
-ALLOWED_IN_CLIENT = {"errors", "pb", "grpc_client", "lease_expiry_hooks"}  # The client must work without the server.
+ALLOWED_IN_CLIENT = {"errors", "pb", "grpc_client", "base.lease_expiry_hooks"}
+"""The client must work without the server."""
 
 
 ASYNCIO_ALLOWED = (
@@ -178,6 +180,7 @@ def reachable(graph: dict[str, set[str]], module: str) -> set[str]:
 
 def test_every_package_is_assigned_to_a_layer() -> None:
     packages = {layered_package(module) for _, module in modules() if module.startswith("pyetcd.")}
+    packages |= {module.removeprefix("pyetcd.") for _, module in modules() if module.startswith("pyetcd.base.")}
     missing = sorted(packages - LAYERS.keys() - TOOLS - GROUPS)
     assert not missing, f"these packages have no layer: {missing}. Add them to LAYERS."
 

@@ -10,11 +10,11 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 
+from pyetcd.base.log_interface import NO_LOG
 from pyetcd.cli.migrate.certificate_findings import certificate_findings
 from pyetcd.errors import ConfigError
 from pyetcd.launch.certificates import CLIENT, SERVER, Authority
 from pyetcd.launch.ports import free_port
-from pyetcd.log_interface import NO_LOG
 from pyetcd.operations.config.command_line import parse_command_line
 from pyetcd.operations.config.config import build_config
 from pyetcd.server.import_checks import check_can_start

@@ -16,10 +16,10 @@ import pytest
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from pyetcd.api.http import peer_port
+from pyetcd.base.log_interface import NO_LOG
 from pyetcd.consensus.rafthttp import prober
 from pyetcd.errors import ConfigError
 from pyetcd.launch.certificates import CLIENT, SERVER, Authority
-from pyetcd.log_interface import NO_LOG
 from pyetcd.operations.config.command_line import parse_command_line
 from pyetcd.operations.config.config import Config, build_config
 from pyetcd.operations.config.flags import FLAGS, URLS

@@ -5,7 +5,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from pyetcd.cgroups import cgroup_memory_limit
+from pyetcd.base.cgroups import cgroup_memory_limit
 from pyetcd.server.memory_limit import warn_if_quota_exceeds_memory
 from tests.servers import Server
 
@@ -69,7 +69,7 @@ def test_warning_counts_the_raft_log_of_a_cluster_member(has_peers):
 
 def test_server_with_a_low_memory_limit_warns_and_starts(tmp_path):
     code = (
-        f"from pyetcd import cgroups; cgroups.cgroup_memory_limit = lambda: {GIB // 2}; "
+        f"from pyetcd.base import cgroups; cgroups.cgroup_memory_limit = lambda: {GIB // 2}; "
         "from pyetcd.cli.main import main; main()"
     )
     server = Server((sys.executable, "-c", code), tmp_path)

@@ -5,7 +5,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from pyetcd.log_interface import NO_LOG
+from pyetcd.base.log_interface import NO_LOG
 from pyetcd.server.peers.snapshot_installer import SnapshotInstaller
 from pyetcd.state.mvcc.index import Index
 from pyetcd.state.mvcc.memory_backend import MemoryBackend

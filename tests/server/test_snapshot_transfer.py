@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 from twisted.internet.defer import Deferred, succeed
 
+from pyetcd.base.log_interface import NO_LOG
 from pyetcd.errors import DamagedState
-from pyetcd.log_interface import NO_LOG
 from pyetcd.member.applier import CONF_STATE, CONSISTENT_INDEX, TERM
 from pyetcd.pb import raft_pb2
 from pyetcd.server.disk_storage import DiskStorage

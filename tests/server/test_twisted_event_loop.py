@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from twisted.internet.testing import MemoryReactorClock
 
-from pyetcd.event_loop_interface import abort_on_error
+from pyetcd.base.event_loop_interface import abort_on_error
 from pyetcd.server.twisted_event_loop import ServerLoop
 from pyetcd.storage.worker_thread import ThreadWorker
 from tests.api.rpc.recorded_call import RecordedCall

@@ -7,8 +7,8 @@ from functools import partial
 from random import Random
 from typing import Any
 
+from pyetcd.base.log_interface import NO_LOG
 from pyetcd.consensus.rafthttp.out_of_order_appends import AppendReorderBuffer
-from pyetcd.log_interface import NO_LOG
 from pyetcd.member.single_node_peer_stub import SingleNodePeers
 from pyetcd.pb import raft_pb2 as raftpb
 from pyetcd.server.peers.raft_engine_selection import multi_node_engine

@@ -19,9 +19,9 @@ from pyetcd.api.rpc.lease import LeaseService
 from pyetcd.api.rpc.maintenance import MaintenanceService
 from pyetcd.api.rpc.password_worker import PasswordWorker
 from pyetcd.api.rpc.watch import WatchService
+from pyetcd.base.log_interface import NO_LOG
 from pyetcd.consensus.raft import Engine, Entry, HardState, Ready
 from pyetcd.errors import DiskFailure, EtcdError
-from pyetcd.log_interface import NO_LOG
 from pyetcd.member.applier import CONSISTENT_INDEX
 from pyetcd.member.compactor import Compactor
 from pyetcd.member.constructor_arguments import Limits, MemberCallbacks, State

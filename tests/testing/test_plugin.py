@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from pyetcd.installation import HAS_ROCKSDB
+from pyetcd.base.installation import HAS_ROCKSDB
 from pyetcd.launch.ports import free_port
 from pyetcd.testing import Etcd
 from tests.servers import command_under_test

@@ -8,7 +8,7 @@ from contextlib import suppress
 from threading import Event
 from typing import Any
 
-from pyetcd.log_interface import NO_LOG
+from pyetcd.base.log_interface import NO_LOG
 from pyetcd.remote_cluster.recent_errors import EXPECTED_ERRORS, ErrorTracker, Log
 from pyetcd.remote_cluster.supervised_thread import SupervisedThread
 

@@ -12,7 +12,7 @@ from pathlib import Path
 from queue import Empty, SimpleQueue
 from urllib.parse import urlsplit
 
-from pyetcd.durable_files import sync_directory
+from pyetcd.base.durable_files import sync_directory
 from pyetcd.remote_cluster.client import ClusterClient
 from pyetcd.remote_cluster.cluster_fingerprint import has_change
 from pyetcd.remote_cluster.errors import ClusterUnavailable, WrongCluster

@@ -13,7 +13,7 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from pyetcd.durable_files import write_atomically
+from pyetcd.base.durable_files import write_atomically
 
 from ...errors import MigrateError
 from ...local_host import is_local_host

@@ -11,7 +11,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from pyetcd.emulated_versions import CURRENT, RELEASES
+from pyetcd.base.emulated_versions import CURRENT, RELEASES
 from pyetcd.remote_cluster.versions import OLDEST_PEER, STALE_MEMBERS, PyetcdSides, crossed_changes, parse_version
 
 from ...errors import MigrateError

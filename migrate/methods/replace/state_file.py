@@ -16,7 +16,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from pyetcd.durable_files import write_atomically
+from pyetcd.base.durable_files import write_atomically
 from pyetcd.remote_cluster.client import normalize_endpoint
 
 from ...errors import MigrateError

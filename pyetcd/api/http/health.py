@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 
 from pyetcd.api.http.member_status import HealthCounters, StatusSource
 from pyetcd.api.http.response_writer import TEXT, Done, Handler, Request, Response, http_error, method_not_allowed
-from pyetcd.log_interface import LineLog
+from pyetcd.base.log_interface import LineLog
 
 Check = Callable[[StatusSource, Callable[[str | None], object]], object]
 """Runs one check. The callback receives None on success, or the reason for the failure."""

@@ -36,6 +36,8 @@ from pyetcd.api.rpc.authorization import caller_for_token
 from pyetcd.api.rpc.errors import status
 from pyetcd.api.rpc.learner_promotion import count_rejection, promote, rejection_reason
 from pyetcd.api.rpc.lease_renewal import LATER, Renewal, renew_immediately
+from pyetcd.base.event_loop_interface import run_in_slices
+from pyetcd.base.log_interface import NO_LOG, LineLog
 from pyetcd.consensus.rafthttp import lease_batch
 from pyetcd.consensus.rafthttp.cluster_mismatch import MismatchLog
 from pyetcd.consensus.rafthttp.headers import CLUSTER_MISMATCH, INCOMPATIBLE, MemberIdentity, PeerRejection
@@ -48,9 +50,7 @@ from pyetcd.errors import (
     MemberNotLearner,
     NotPrimaryLessor,
 )
-from pyetcd.event_loop_interface import run_in_slices
 from pyetcd.go_compat.json import go_json
-from pyetcd.log_interface import NO_LOG, LineLog
 from pyetcd.member.member import Member
 from pyetcd.member.proposal import Result
 from pyetcd.member.rejected_request_metrics import UNKNOWN_SENDER

@@ -18,8 +18,8 @@ from pyetcd.api.http.response_writer import (
     method_not_allowed,
     not_found,
 )
+from pyetcd.base.log_interface import LineLog
 from pyetcd.go_compat import url_paths
-from pyetcd.log_interface import LineLog
 from pyetcd.transport.tls.client_identity import SecurePeer
 
 _CORS = {

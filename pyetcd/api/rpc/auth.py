@@ -15,7 +15,7 @@ from google.protobuf.message import Message
 from pyetcd.api.rpc.decode_requests import decode
 from pyetcd.api.rpc.errors import fail, status
 from pyetcd.api.rpc.proposal_result import send_result
-from pyetcd.emulated_versions import CURRENT, Release
+from pyetcd.base.emulated_versions import CURRENT, Release
 from pyetcd.errors import AuthFailed, EtcdError, NoPasswordUser
 from pyetcd.pb import raft_internal_pb2 as internal
 from pyetcd.pb import rpc_pb2 as rpc

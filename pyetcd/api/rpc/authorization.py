@@ -11,8 +11,8 @@ from hashlib import sha256
 from typing import TYPE_CHECKING, Any, Final
 
 from pyetcd.api.rpc.errors import check_or_fail, status
+from pyetcd.base.event_loop_interface import abort_on_error
 from pyetcd.errors import AuthOldRevision, EtcdError, InvalidAuthToken, UserEmpty
-from pyetcd.event_loop_interface import abort_on_error
 from pyetcd.state.auth.caller_identity import ANONYMOUS, Caller
 from pyetcd.state.auth.store import ROOT, AuthStore
 

@@ -15,6 +15,7 @@ from pyetcd.api.rpc.authorization import Guard
 from pyetcd.api.rpc.decode_requests import decode
 from pyetcd.api.rpc.errors import check_or_fail, fail
 from pyetcd.api.rpc.learner_promotion import count_rejection, promote
+from pyetcd.base.event_loop_interface import abort_on_error
 from pyetcd.consensus.raft.conf_change import ConfChange
 from pyetcd.errors import (
     EtcdError,
@@ -22,7 +23,6 @@ from pyetcd.errors import (
     SingleVoterOnly,
     UnhealthyCluster,
 )
-from pyetcd.event_loop_interface import abort_on_error
 from pyetcd.member.member import Member
 from pyetcd.member.proposal import Done, Result
 from pyetcd.pb import rpc_pb2 as rpc

@@ -13,7 +13,7 @@ from typing import Final
 from pyetcd.api.rpc.authorization import Guard
 from pyetcd.api.rpc.decode_requests import decode
 from pyetcd.api.rpc.errors import check_or_fail, fail
-from pyetcd.cluster_version import ClusterVersion, parse_stored, parse_target
+from pyetcd.base.cluster_version import ClusterVersion, parse_stored, parse_target
 from pyetcd.errors import (
     ClusterVersionUnavailable,
     DowngradeInProcess,

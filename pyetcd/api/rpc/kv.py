@@ -15,8 +15,8 @@ from pyetcd.api.rpc.errors import check_or_fail, fail
 from pyetcd.api.rpc.quota import fits_quota
 from pyetcd.api.rpc.range_stream import range_stream
 from pyetcd.api.rpc.request_validation import check_delete, check_put, check_range, check_txn
+from pyetcd.base.event_loop_interface import abort_on_error, run_in_slices
 from pyetcd.errors import Compacted, DamagedState, EtcdError, NoLeader
-from pyetcd.event_loop_interface import abort_on_error, run_in_slices
 from pyetcd.member.compactor import Compactor
 from pyetcd.member.latency_metrics import SAMPLE_INTERVAL, TRACE_THRESHOLD
 from pyetcd.member.lifecycle import Phase

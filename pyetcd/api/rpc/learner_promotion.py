@@ -11,6 +11,7 @@ from functools import partial
 from typing import Final
 
 from pyetcd.api.rpc.errors import status
+from pyetcd.base.event_loop_interface import WaitingCall, abort_on_error
 from pyetcd.errors import (
     AuthOldRevision,
     EtcdError,
@@ -21,7 +22,6 @@ from pyetcd.errors import (
     PermissionDenied,
     UserEmpty,
 )
-from pyetcd.event_loop_interface import WaitingCall, abort_on_error
 from pyetcd.member.member import Member
 from pyetcd.member.peer_interface import Reply
 from pyetcd.member.proposal import Done, Result

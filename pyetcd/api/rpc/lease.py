@@ -18,8 +18,8 @@ from pyetcd.api.rpc.lease_forwarding import LeaseForwarder
 from pyetcd.api.rpc.lease_renewal import LATER, Renewal, renew_immediately
 from pyetcd.api.rpc.proposal_result import send_result
 from pyetcd.api.rpc.quota import fits_quota
+from pyetcd.base.event_loop_interface import abort_on_error
 from pyetcd.errors import EtcdError, NotPrimaryLessor, TooManyRequests
-from pyetcd.event_loop_interface import abort_on_error
 from pyetcd.member.member import Member
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.varint import varint

@@ -9,8 +9,8 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final
 
+from pyetcd.base.event_loop_interface import WaitingCall, abort_on_error
 from pyetcd.errors import EtcdError, NotPrimaryLessor
-from pyetcd.event_loop_interface import WaitingCall, abort_on_error
 from pyetcd.member.member import Member
 from pyetcd.member.proposal import Result
 from pyetcd.pb import rpc_pb2 as rpc

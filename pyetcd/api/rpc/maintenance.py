@@ -14,10 +14,10 @@ from pyetcd.api.rpc.decode_requests import STREAM, decode
 from pyetcd.api.rpc.errors import fail, status
 from pyetcd.api.rpc.proposal_result import send_result
 from pyetcd.api.rpc.snapshot import Rows, SnapshotStream
-from pyetcd.emulated_versions import CURRENT, Release
+from pyetcd.base.emulated_versions import CURRENT, Release
+from pyetcd.base.event_loop_interface import abort_on_error, run_in_slices
+from pyetcd.base.latency_histogram import Histogram
 from pyetcd.errors import EtcdError
-from pyetcd.event_loop_interface import abort_on_error, run_in_slices
-from pyetcd.latency_histogram import Histogram
 from pyetcd.member.member import Member
 from pyetcd.member.version_monitor import STORAGE_VERSION
 from pyetcd.pb import rpc_pb2 as rpc

@@ -8,8 +8,8 @@ from typing import Final
 from pyetcd.api.rpc.authorization import Guard
 from pyetcd.api.rpc.decode_requests import decode
 from pyetcd.api.rpc.errors import fail
+from pyetcd.base.event_loop_interface import abort_on_error
 from pyetcd.errors import BadLeaderTransferee, NotLeader
-from pyetcd.event_loop_interface import abort_on_error
 from pyetcd.member.member import Member
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.transport.http2.call_interface import Call

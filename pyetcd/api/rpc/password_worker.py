@@ -10,12 +10,12 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Final, TypeVar
 
+from pyetcd.base.event_loop_interface import abort_on_error
 from pyetcd.errors import EtcdError, Stopped, TooManyRequests
-from pyetcd.event_loop_interface import abort_on_error
 from pyetcd.state.auth.passwords import SALT_BYTES, allowed_cost, hash_password, verify_password
 
 if TYPE_CHECKING:
-    from pyetcd.event_loop_interface import WaitingCall
+    from pyetcd.base.event_loop_interface import WaitingCall
     from pyetcd.state.auth.tokens import RandomBytes
     from pyetcd.storage.worker_thread import Worker
 

@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 from pyetcd.api.rpc.decode_requests import STREAM, decode
 from pyetcd.api.rpc.errors import check_or_fail, fail
 from pyetcd.api.rpc.request_validation import check_range
+from pyetcd.base.event_loop_interface import abort_on_error
 from pyetcd.errors import EtcdError
-from pyetcd.event_loop_interface import abort_on_error
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.varint import varint
 from pyetcd.state.apply.kv import to_query

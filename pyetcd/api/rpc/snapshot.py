@@ -10,8 +10,8 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import TYPE_CHECKING, Final
 
 from pyetcd.api.rpc.errors import fail
+from pyetcd.base.event_loop_interface import abort_on_error
 from pyetcd.errors import EtcdError
-from pyetcd.event_loop_interface import abort_on_error
 from pyetcd.pb.varint import varint
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.storage.bbolt.page import Row

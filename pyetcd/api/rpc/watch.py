@@ -9,7 +9,7 @@ from typing import Final
 
 from pyetcd.api.rpc.decode_requests import STREAM, decode
 from pyetcd.api.rpc.errors import status
-from pyetcd.event_loop_interface import INTERNAL_ERROR, abort_on_error
+from pyetcd.base.event_loop_interface import INTERNAL_ERROR, abort_on_error
 from pyetcd.member.member import Member
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.state.watch.stream import WatchStream

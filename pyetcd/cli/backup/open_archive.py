@@ -8,7 +8,7 @@ import os
 from pyetcd.backup.errors import EncryptionKeyError
 from pyetcd.backup.storage.location import ArchiveLocation
 from pyetcd.backup.storage.storage import Storage
-from pyetcd.encryption_keys import KeyFileError, read_key
+from pyetcd.base.encryption_keys import KeyFileError, read_key
 
 
 def open_storage(args: argparse.Namespace) -> Storage:

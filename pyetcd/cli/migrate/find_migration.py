@@ -209,7 +209,7 @@ def release_clients(data_dir: Path) -> None:
 
 
 def _route_held_clients(state_file: StateFile) -> None:
-    from pyetcd.log_interface import NO_LOG
+    from pyetcd.base.log_interface import NO_LOG
     from pyetcd.migrate.switch.routing import Router
     from pyetcd.remote_cluster.recent_errors import ErrorTracker
 

@@ -10,8 +10,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from pyetcd.base.installation import require_rocksdb
 from pyetcd.cli.migrate.replacement_flag_check import validate_command_line
-from pyetcd.installation import require_rocksdb
 from pyetcd.launch.polling import poll
 from pyetcd.launch.python_subprocess import python_module
 from pyetcd.migrate.errors import MigrateError

@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
 from pyetcd import errors
-from pyetcd.lease_expiry_hooks import expired_leases
+from pyetcd.base.lease_expiry_hooks import expired_leases
 from pyetcd.pb import rpc_pb2 as rpc
 
 from .argument_validation import validate_int

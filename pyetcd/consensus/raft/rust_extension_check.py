@@ -9,7 +9,7 @@ from __future__ import annotations
 from importlib import import_module
 from typing import Final
 
-from pyetcd.installation import raft_extension_advice
+from pyetcd.base.installation import raft_extension_advice
 
 REQUIRED_VERSION: Final = 5
 """The value of VERSION in raftcore/src/lib.rs.  Increase both numbers with every change in raftcore/."""

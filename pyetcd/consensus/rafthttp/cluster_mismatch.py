@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from pyetcd.base.log_interface import LineLog
 from pyetcd.consensus.rafthttp.headers import MIN_CLUSTER_VERSION, MemberIdentity
-from pyetcd.log_interface import LineLog
 
 _REMEMBERED_SENDERS = 64
 _LONGEST_VALUE = 64

@@ -10,7 +10,7 @@ import re
 from collections.abc import Mapping
 from typing import NamedTuple, Protocol
 
-from pyetcd.cluster_version import ClusterVersion, parse_semver
+from pyetcd.base.cluster_version import ClusterVersion, parse_semver
 
 MIN_CLUSTER_VERSION = "3.0.0"
 _DEFAULT_VERSION = "2.0.0"

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from pyetcd.latency_histogram import Histogram, exponential_buckets
-from pyetcd.log_interface import LineLog
+from pyetcd.base.latency_histogram import Histogram, exponential_buckets
+from pyetcd.base.log_interface import LineLog
 
 
 class TransferCounters:

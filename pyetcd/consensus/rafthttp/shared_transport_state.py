@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import NamedTuple, Protocol
 
+from pyetcd.base.log_interface import LineLog
 from pyetcd.consensus.rafthttp.dialer import Dialer
 from pyetcd.consensus.rafthttp.headers import MemberIdentity
-from pyetcd.log_interface import LineLog
 
 
 class SnapshotSink(Protocol):

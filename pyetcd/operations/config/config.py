@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
-from pyetcd.emulated_versions import RELEASES, Release
+from pyetcd.base.emulated_versions import RELEASES, Release
 from pyetcd.errors import ConfigError
 from pyetcd.go_compat.flag_values import ValueSyntaxError
 from pyetcd.operations.config import feature_gates

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from pyetcd.latency_histogram import Histogram
+from pyetcd.base.latency_histogram import Histogram
 from pyetcd.transport.http2.call_observer import ObservedCall
 from pyetcd.transport.http2.grpc_method import Method
 

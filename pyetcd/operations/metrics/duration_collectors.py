@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from pyetcd.latency_histogram import Histogram
+from pyetcd.base.latency_histogram import Histogram
 from pyetcd.member.compaction_timings import CompactionTimings
 from pyetcd.member.latency_metrics import RequestTimings
 from pyetcd.operations.metrics.call_timings import CallTimings

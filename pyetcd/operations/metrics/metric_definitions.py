@@ -6,7 +6,7 @@ be compared line by line. tests/testdata/gateway/metric_families.txt has the lis
 
 from __future__ import annotations
 
-from pyetcd.latency_histogram import BOUNDS, exponential_buckets
+from pyetcd.base.latency_histogram import BOUNDS, exponential_buckets
 from pyetcd.operations.metrics.call_timings import GRPC_BOUNDS
 
 GAUGE, COUNTER, HISTOGRAM, SUMMARY = "gauge", "counter", "histogram", "summary"

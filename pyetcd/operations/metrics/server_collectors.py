@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping
 from typing import Protocol
 
 from pyetcd.api.http.member_status import HealthCounters
-from pyetcd.latency_histogram import Histogram
+from pyetcd.base.latency_histogram import Histogram
 from pyetcd.operations.metrics.metric import Collector, Metric
 from pyetcd.operations.metrics.samples import bucket_bounds, histogram, scalar, scalars
 

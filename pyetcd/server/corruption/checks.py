@@ -13,8 +13,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import partial
 
+from pyetcd.base.event_loop_interface import run_in_slices
 from pyetcd.errors import DiskFailure, EtcdError
-from pyetcd.event_loop_interface import run_in_slices
 from pyetcd.member.member import Member
 from pyetcd.operations.config.config import Config
 from pyetcd.operations.config.initial_cluster import format_id

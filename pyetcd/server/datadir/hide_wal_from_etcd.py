@@ -9,8 +9,8 @@ from __future__ import annotations
 
 import os
 
+from pyetcd.base.installation import raft_extension_advice
 from pyetcd.consensus.raft.rust_extension_check import StaleExtension, check_extension
-from pyetcd.installation import raft_extension_advice
 from pyetcd.server.datadir.etcd_directory import UnusableDirectory
 from pyetcd.storage.file_ops import FileOps
 from pyetcd.storage.wal_reader import list_segments

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from pyetcd.cluster_version import FIRST_VERSION, OLDEST_PEER, parse_stored
+from pyetcd.base.cluster_version import FIRST_VERSION, OLDEST_PEER, parse_stored
 from pyetcd.server.datadir.etcd_directory import ImportedMemberInfo
 from pyetcd.server.datadir.raft_members import format_ids
 

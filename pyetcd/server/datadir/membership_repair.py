@@ -13,9 +13,9 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from pyetcd.base.durable_files import write_atomically
 from pyetcd.consensus.raft.conf_change import decode_conf_change
 from pyetcd.consensus.raft.wal_records import Entry, EntryType
-from pyetcd.durable_files import write_atomically
 from pyetcd.member.applier import CONF_STATE, CONSISTENT_INDEX, TERM
 from pyetcd.server.datadir.etcd_directory import EtcdDirectory, ImportedMemberInfo, UnusableDirectory, read_tail
 from pyetcd.server.datadir.force_new_cluster import membership_after

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from typing import NamedTuple
 
-from pyetcd.cluster_version import ClusterVersion, parse_stored
+from pyetcd.base.cluster_version import ClusterVersion, parse_stored
 from pyetcd.consensus.raft.conf_change import ConfChange, decode_conf_change
 from pyetcd.consensus.raft.wal_records import ConfState, Entry, EntryType
 from pyetcd.errors import EtcdError

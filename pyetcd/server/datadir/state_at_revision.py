@@ -18,7 +18,7 @@ from itertools import chain, islice, takewhile
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from pyetcd.durable_files import sync_directory
+from pyetcd.base.durable_files import sync_directory
 from pyetcd.errors import naming
 from pyetcd.pb.kv_pb2 import Event, KeyValue
 from pyetcd.server.datadir.import_snapshot import write_snapshot

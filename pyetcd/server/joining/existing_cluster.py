@@ -11,7 +11,7 @@ from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 from urllib.parse import urlsplit
 
-from pyetcd.cluster_version import FIRST_VERSION, OLDEST_PEER, ClusterVersion, parse_semver
+from pyetcd.base.cluster_version import FIRST_VERSION, OLDEST_PEER, ClusterVersion, parse_semver
 from pyetcd.consensus.rafthttp.http_client import HTTPResponse
 from pyetcd.errors import ConfigError
 from pyetcd.operations.config.config import Config

@@ -20,8 +20,8 @@ from pyetcd.api.rpc.authorization import Guard
 from pyetcd.api.rpc.concurrency.in_process_client import WAITS_FOR_OTHERS
 from pyetcd.api.rpc.decode_requests import STREAM, decode
 from pyetcd.api.rpc.errors import fail
+from pyetcd.base.event_loop_interface import abort_on_error
 from pyetcd.errors import EtcdError, Fenced, TooManyRequests
-from pyetcd.event_loop_interface import abort_on_error
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.varint import without_header
 from pyetcd.server.mirror.linearizable_reads import MirrorReadBarrier, OnRevision, SourceCluster

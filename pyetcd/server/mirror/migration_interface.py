@@ -11,8 +11,8 @@ from concurrent.futures import Future
 from functools import partial
 from typing import Any, TypeVar
 
+from pyetcd.base.event_loop_interface import run_in_slices
 from pyetcd.errors import EtcdError, Stopped
-from pyetcd.event_loop_interface import run_in_slices
 from pyetcd.member.member import MIRROR
 from pyetcd.pb import mirror_pb2 as mirrorpb
 from pyetcd.pb import rpc_pb2 as rpc

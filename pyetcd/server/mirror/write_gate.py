@@ -20,8 +20,8 @@ from typing import Protocol
 from google.protobuf.message import DecodeError
 
 from pyetcd.api.rpc.errors import fail
+from pyetcd.base.event_loop_interface import WaitingCall
 from pyetcd.errors import Fenced
-from pyetcd.event_loop_interface import WaitingCall
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.nesting_limit import parse_txn
 from pyetcd.server.mirror.waiting_requests import WaitingRequests

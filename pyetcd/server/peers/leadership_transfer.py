@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from pyetcd.base.log_interface import LineLog
 from pyetcd.go_compat.flag_values import format_duration
-from pyetcd.log_interface import LineLog
 from pyetcd.member.member import Member
 
 

@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping
 
 from twisted.internet.task import deferLater
 
-from pyetcd.cluster_version import ClusterVersion, parse_semver
+from pyetcd.base.cluster_version import ClusterVersion, parse_semver
 from pyetcd.consensus.rafthttp.dialer import Dialer
 from pyetcd.consensus.rafthttp.http_client import REQUEST_ERRORS, HTTPResponse
 from pyetcd.consensus.rafthttp.peer_client import PeerClient

@@ -7,13 +7,13 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, TypedDict
 
+from pyetcd.base.installation import raft_extension_advice
 from pyetcd.consensus.raft.conf_change import ConfChange, bootstrap_entries, decode_conf_change
 from pyetcd.consensus.raft.engine import Engine
 from pyetcd.consensus.raft.rust_extension_check import StaleExtension
 from pyetcd.consensus.raft.single_node_engine import SingleNodeEngine
 from pyetcd.consensus.raft.wal_records import Entry, EntryType, HardState
 from pyetcd.errors import ConfigError, EtcdError
-from pyetcd.installation import raft_extension_advice
 from pyetcd.member.applier import TERM
 from pyetcd.operations.config.config import Config
 from pyetcd.state.cluster import membership_changes

@@ -18,8 +18,8 @@ from dataclasses import dataclass
 from functools import partial
 from typing import NamedTuple, Protocol
 
+from pyetcd.base.log_interface import LineLog
 from pyetcd.consensus.raft.wal_records import decode_conf_state
-from pyetcd.log_interface import LineLog
 from pyetcd.member.applier import CONSISTENT_INDEX
 from pyetcd.member.compactor import Compactor
 from pyetcd.member.constructor_arguments import CompactionQueue

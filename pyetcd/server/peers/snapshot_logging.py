@@ -7,9 +7,9 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final
 
+from pyetcd.base.log_interface import LineLog
 from pyetcd.go_compat.flag_values import format_duration
 from pyetcd.go_compat.sizes import human_bytes
-from pyetcd.log_interface import LineLog
 from pyetcd.pb import raft_pb2
 from pyetcd.storage.file_ops import FileOps
 from pyetcd.storage.received_snapshot import ReceivedSnapshot

@@ -11,7 +11,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterat
 
 from twisted.internet.defer import CancelledError
 
-from pyetcd.cluster_version import ClusterVersion, parse_stored
+from pyetcd.base.cluster_version import ClusterVersion, parse_stored
 from pyetcd.member.version_monitor import STORAGE_VERSION
 from pyetcd.pb import raft_pb2
 from pyetcd.state.cluster.membership import Membership

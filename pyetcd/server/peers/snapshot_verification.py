@@ -11,7 +11,7 @@ import os
 from collections.abc import Callable, Iterable
 from typing import NamedTuple
 
-from pyetcd.cluster_version import parse_stored
+from pyetcd.base.cluster_version import parse_stored
 from pyetcd.errors import DiskFailure
 from pyetcd.member.applier import CONSISTENT_INDEX
 from pyetcd.pb import kv_pb2

@@ -13,7 +13,7 @@ from pathlib import Path
 from time import monotonic
 from typing import Final
 
-from pyetcd.encryption_keys import KeyFileError, read_key
+from pyetcd.base.encryption_keys import KeyFileError, read_key
 from pyetcd.errors import DiskFailure, sentence
 from pyetcd.server.bootstrap import StartError
 from pyetcd.server.interceptors import Layer

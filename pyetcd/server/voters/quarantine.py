@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from twisted.internet.defer import Deferred
 
+from pyetcd.base.event_loop_interface import run_in_slices
 from pyetcd.errors import EtcdError
-from pyetcd.event_loop_interface import run_in_slices
 from pyetcd.member.applier import TERM
 from pyetcd.member.member import Member
 from pyetcd.pb import raft_pb2 as raft

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import Any, Final
 
-from pyetcd.cluster_version import Downgrade
+from pyetcd.base.cluster_version import Downgrade
 from pyetcd.consensus.raft.conf_change import ConfChange
 from pyetcd.errors import Corrupt, EtcdError, NoSpace
 from pyetcd.pb import membership_pb2

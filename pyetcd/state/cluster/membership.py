@@ -12,7 +12,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 from typing import Final
 
-from pyetcd.cluster_version import NO_DOWNGRADE, Downgrade
+from pyetcd.base.cluster_version import NO_DOWNGRADE, Downgrade
 from pyetcd.consensus.raft.wal_records import ConfState
 from pyetcd.go_compat.json import go_json
 from pyetcd.state.mvcc.backend import Backend, Bucket

@@ -6,7 +6,7 @@ import json
 from collections.abc import Iterable, Iterator
 from typing import Any, NamedTuple
 
-from pyetcd.cluster_version import parse_stored
+from pyetcd.base.cluster_version import parse_stored
 from pyetcd.state.cluster.membership import MemberInfo, Membership
 
 

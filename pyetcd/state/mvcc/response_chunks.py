@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 
-from pyetcd.response_pause import Pause
+from pyetcd.base.response_pause import Pause
 from pyetcd.state.mvcc.key_value_codec import any_reference
 
 PIECE: Final = 64 * 1024

@@ -7,8 +7,8 @@ from contextlib import suppress
 from functools import partial
 from typing import Final
 
+from pyetcd.base.response_pause import make_pause
 from pyetcd.errors import DamagedState
-from pyetcd.response_pause import make_pause
 from pyetcd.state.mvcc.index import Index
 from pyetcd.state.mvcc.key_value_codec import REFERENCE, any_reference, full_size, referenced_revision, to_reference
 from pyetcd.state.mvcc.range_types import Query

@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Collection
 
+from pyetcd.base.lease_expiry_hooks import expired_leases
 from pyetcd.errors import LeaseNotFound
-from pyetcd.lease_expiry_hooks import expired_leases
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.server.member_builder import MemberParts
 from pyetcd.state.lease.lease import LeaseState

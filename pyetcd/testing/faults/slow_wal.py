@@ -5,8 +5,8 @@ from __future__ import annotations
 from functools import partial
 from typing import Any
 
+from pyetcd.base.event_loop_interface import EventLoop
 from pyetcd.consensus.raft.ready import Ready
-from pyetcd.event_loop_interface import EventLoop
 from pyetcd.storage.worker_thread import DoneCallback
 
 

@@ -20,8 +20,8 @@ from urllib.parse import urlsplit
 
 from pyetcd_entry.cluster_isolation import GENERATED_CLIENTS, OVERRIDES, private_directory, set_kubeconfig
 
+from pyetcd.base.installation import install_command
 from pyetcd.go_compat.yaml import parse_yaml
-from pyetcd.installation import install_command
 
 _HOME_CONFIG = "~/.kube/config"
 _POD_TOKEN = "/var/run/secrets/kubernetes.io/serviceaccount/token"

@@ -12,7 +12,7 @@ from collections import deque
 from collections.abc import Iterator
 from typing import Final
 
-from pyetcd.response_pause import Pause
+from pyetcd.base.response_pause import Pause
 from pyetcd.transport.http2.frames import PREFIX
 
 Piece = bytes | memoryview

@@ -6,7 +6,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import Final
 
-from pyetcd.event_loop_interface import EventLoop
+from pyetcd.base.event_loop_interface import EventLoop
 
 _STEPS_PER_TURN: Final = 2
 """The maximum number of handshake steps per iteration.

@@ -11,7 +11,7 @@ from typing import Final, Protocol
 
 from twisted.internet.defer import Deferred
 
-from pyetcd.event_loop_interface import EventLoop
+from pyetcd.base.event_loop_interface import EventLoop
 from pyetcd.transport.net.timer_wheel import TimerTarget, TimerWheel
 
 ABORT_WAIT_SECONDS: Final = 0.1

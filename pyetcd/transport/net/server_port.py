@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from twisted.internet.defer import Deferred
 
-from pyetcd.event_loop_interface import EventLoop
+from pyetcd.base.event_loop_interface import EventLoop
 from pyetcd.transport.net.handshake_limiter import HandshakeQueue
 from pyetcd.transport.net.http2_session import ConnectionFactory
 from pyetcd.transport.net.http_connection import HTTPConnection

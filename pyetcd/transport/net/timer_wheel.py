@@ -7,7 +7,7 @@ from collections.abc import Callable
 from math import inf
 from typing import Final, Protocol
 
-from pyetcd.event_loop_interface import EventLoop
+from pyetcd.base.event_loop_interface import EventLoop
 
 GRANULARITY: Final = 0.01
 """The width of a bucket in seconds. A deadline may fire this much late."""

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from tempfile import NamedTemporaryFile
 
-from pyetcd.log_interface import LineLog
+from pyetcd.base.log_interface import LineLog
 from pyetcd.transport.tls.certificate_fields import MALFORMED
 from pyetcd.transport.tls.certificate_files import (
     FileMissing,

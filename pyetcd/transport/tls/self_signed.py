@@ -14,8 +14,8 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from pyetcd.durable_files import write_atomically
-from pyetcd.log_interface import LineLog
+from pyetcd.base.durable_files import write_atomically
+from pyetcd.base.log_interface import LineLog
 from pyetcd.transport.tls.certificate_files import TLSError, check_pair
 
 _DIRECTORY_MODE = 0o700

@@ -11,7 +11,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import NamedTuple
 
-from pyetcd.log_interface import NO_LOG
+from pyetcd.base.log_interface import NO_LOG
 from pyetcd.transport.tls.certificate_fields import elements, read_fields
 from pyetcd.transport.tls.certificate_files import TLSError, certificates, has_issued, read_ca_certs, read_file
 from pyetcd.transport.tls.client_certificate import read_certificate

@@ -13,7 +13,7 @@ from pyetcd.api.http.http2_request import StreamResponseWriter
 from pyetcd.api.http.peer_port import PeerHandlers
 from pyetcd.api.http.response_writer import HANG_UP, Done, Request, Response
 from pyetcd.api.http.router import HTTPRouter
-from pyetcd.log_interface import NO_LOG
+from pyetcd.base.log_interface import NO_LOG
 from pyetcd.state.mvcc.store import Store
 from pyetcd.transport.http2.connection import Connection
 from pyetcd.transport.http2.limits import ConnectionSettings

@@ -8,7 +8,7 @@ import pytest
 
 from pyetcd.api.rpc.downgrade import CANCEL, ENABLE, VALIDATE, DowngradeService
 from pyetcd.api.rpc.move_leader import LeadershipService
-from pyetcd.cluster_version import ClusterVersion
+from pyetcd.base.cluster_version import ClusterVersion
 from pyetcd.consensus.raft.engine import Role
 from pyetcd.member.version_monitor import PERIOD, STORAGE_VERSION, VersionMonitor
 from pyetcd.pb import rpc_pb2 as rpc

@@ -15,9 +15,9 @@ from pyetcd.backup.storage import cipher as ciphers
 from pyetcd.backup.storage.cipher import CHUNK_BYTES, FILE_HEADER, Cipher
 from pyetcd.backup.storage.temp_snapshots import OpenFileCache
 
+from pyetcd.base.encryption_keys import KeyFileError, read_key
 from pyetcd.cli.backup.build_base_snapshot import BaseSnapshotBuilder
 from pyetcd.cli.main import main
-from pyetcd.encryption_keys import KeyFileError, read_key
 from tests.backup.archiver import KEY, key_flags
 from tests.backup.recorded import NOON, Recording, Source
 from tests.backup.restored_data import restored_keys

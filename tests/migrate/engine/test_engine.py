@@ -18,7 +18,7 @@ from pyetcd.migrate.engine.remote_origin import RemoteOrigin
 from pyetcd.migrate.errors import MigrateError
 from pyetcd.migrate.state.state_file import StateFile
 
-from pyetcd.log_interface import NO_LOG
+from pyetcd.base.log_interface import NO_LOG
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.client import ClusterClient
 from pyetcd.remote_cluster.cluster_identity import ClusterIdentity

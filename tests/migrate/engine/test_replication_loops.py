@@ -13,7 +13,7 @@ from pyetcd.migrate.errors import MigrateError
 from pyetcd.migrate.methods import export
 from pyetcd.migrate.state.state_file import StateFile
 
-from pyetcd.log_interface import NO_LOG
+from pyetcd.base.log_interface import NO_LOG
 from pyetcd.remote_cluster.client import ClusterClient
 from tests.migrate.engine.test_engine import QUICK, contents
 from tests.migrate.migration_process import upstream_server

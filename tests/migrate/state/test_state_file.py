@@ -13,8 +13,8 @@ from pyetcd.migrate.methods.mirror.replication.write_forwarding import WriteForw
 from pyetcd.migrate.state.state_file import StateFile
 from pyetcd.migrate.state.states import State
 
-from pyetcd import durable_files
-from pyetcd.durable_files import write_atomically
+from pyetcd.base import durable_files
+from pyetcd.base.durable_files import write_atomically
 from pyetcd.remote_cluster.client import ClusterClient
 from tests.migrate.failing_disk import GuardedDisk
 from tests.migrate.workload import until

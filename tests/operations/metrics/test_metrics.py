@@ -12,9 +12,9 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from pyetcd.api.http.member_status import HealthCounters
 from pyetcd.api.http.response_writer import Request, Response
+from pyetcd.base.latency_histogram import Histogram
 from pyetcd.consensus.rafthttp.peer_status import PeerStatus
 from pyetcd.errors import LeaseNotFound, Timeout
-from pyetcd.latency_histogram import Histogram
 from pyetcd.member.compaction_timings import CompactionTimings
 from pyetcd.member.latency_metrics import RequestTimings
 from pyetcd.member.proposal import Proposal

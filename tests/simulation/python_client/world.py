@@ -11,9 +11,9 @@ from pathlib import Path
 from random import Random
 from unittest.mock import patch
 
+from pyetcd.base.lease_expiry_hooks import expired_leases
 from pyetcd.client import AsyncClient
 from pyetcd.client.core.watch_multiplexer import Subscription
-from pyetcd.lease_expiry_hooks import expired_leases
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.simulation.clock import Clock, Violation
 from tests.simulation.disk import close_files_in

@@ -4,7 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from pyetcd.cluster_version import NO_DOWNGRADE, ClusterVersion, Downgrade, next_version, parse_stored, parse_target
+from pyetcd.base.cluster_version import (
+    NO_DOWNGRADE,
+    ClusterVersion,
+    Downgrade,
+    next_version,
+    parse_stored,
+    parse_target,
+)
 from pyetcd.errors import WrongDowngradeVersionFormat
 
 V30, V35, V36, V37, V38, V40 = (ClusterVersion(*v) for v in ((3, 0), (3, 5), (3, 6), (3, 7), (3, 8), (4, 0)))

@@ -2,9 +2,9 @@
 
 import pytest
 
-from pyetcd.event_loop_interface import run_in_slices
+from pyetcd.base.event_loop_interface import run_in_slices
+from pyetcd.base.response_pause import Pause
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.response_pause import Pause
 from pyetcd.state.apply.result import SlicedWork
 from pyetcd.state.mvcc import Query, value_loader
 from pyetcd.state.mvcc.memory_backend import MemoryBackend

@@ -12,8 +12,8 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, load_pem_private_key
 
+from pyetcd.base.log_interface import NO_LOG
 from pyetcd.launch.certificates import Authority, CertKeyPair
-from pyetcd.log_interface import NO_LOG
 from pyetcd.state.auth.jwt_keys import create_signer
 from pyetcd.transport.tls.client_contexts import ClientContexts
 from pyetcd.transport.tls.contexts import ServerContexts

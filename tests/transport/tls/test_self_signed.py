@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from pyetcd.log_interface import NO_LOG
+from pyetcd.base.log_interface import NO_LOG
 from pyetcd.transport.tls.certificate_files import read_pair
 from pyetcd.transport.tls.self_signed import self_signed
 

@@ -13,7 +13,7 @@ import time
 from collections.abc import Callable
 
 import grpc
-from pyetcd.durable_files import sync_directory
+from pyetcd.base.durable_files import sync_directory
 from pyetcd.remote_cluster.client import ClusterClient, error_message, is_retryable
 from pyetcd.remote_cluster.errors import ClusterUnavailable
 from pyetcd.remote_cluster.leases import describe_leases, granted_ttls

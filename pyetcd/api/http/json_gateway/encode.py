@@ -16,8 +16,8 @@ from enum import Enum, auto
 from typing import Any
 
 from pyetcd.api.http.json_gateway.message_schema import Field, MessageSchema
+from pyetcd.base.response_pause import Pause
 from pyetcd.pb.varint import read_varint
-from pyetcd.response_pause import Pause
 
 PIECE_BYTES = 64 * 1024
 """The number of bytes of a large response that are converted at a time."""

@@ -26,8 +26,8 @@ from pyetcd.api.http.json_gateway.routes import Route, routes
 from pyetcd.api.http.json_gateway.statuses import StatusError
 from pyetcd.api.http.json_gateway.value_reader import Submit, ValueReader
 from pyetcd.api.http.response_writer import Request, ResponseWriter
-from pyetcd.emulated_versions import CURRENT, Release
-from pyetcd.event_loop_interface import EventLoop
+from pyetcd.base.emulated_versions import CURRENT, Release
+from pyetcd.base.event_loop_interface import EventLoop
 from pyetcd.transport.http2.grpc_method import Code, Kind, Router
 from pyetcd.transport.http2.send_buffer import Traffic
 

@@ -10,7 +10,7 @@ from pyetcd.api.http.json_gateway.scanner import Scanner
 from pyetcd.api.http.json_gateway.statuses import StatusError
 from pyetcd.api.http.json_gateway.value_reader import Outcome, ValueReader
 from pyetcd.api.http.response_writer import ResponseWriter
-from pyetcd.event_loop_interface import EventLoop, abort_on_error
+from pyetcd.base.event_loop_interface import EventLoop, abort_on_error
 from pyetcd.transport.http2.grpc_method import Code
 
 MAX_UNREAD_BYTES = 256 << 10

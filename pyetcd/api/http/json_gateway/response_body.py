@@ -10,7 +10,7 @@ from pyetcd.api.http.json_gateway.encode import STREAM, UNARY
 from pyetcd.api.http.json_gateway.error_formats import CURRENT_ERRORS, JSON, ErrorFormat
 from pyetcd.api.http.json_gateway.message_schema import MessageSchema
 from pyetcd.api.http.response_writer import Response, ResponseWriter
-from pyetcd.response_pause import Pause
+from pyetcd.base.response_pause import Pause
 from pyetcd.transport.http2.grpc_method import Code
 
 _GRPC_HEADERS = {"Grpc-Metadata-Content-Type": "application/grpc"}

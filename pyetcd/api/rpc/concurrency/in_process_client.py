@@ -17,8 +17,8 @@ from pyetcd.api.rpc.authorization import Guard
 from pyetcd.api.rpc.concurrency.in_process_watcher import InternalWatch
 from pyetcd.api.rpc.errors import status
 from pyetcd.api.rpc.request_validation import check_delete, check_txn
+from pyetcd.base.event_loop_interface import run_in_slices
 from pyetcd.errors import Compacted, DamagedState, DeadlineExceeded, EtcdError
-from pyetcd.event_loop_interface import run_in_slices
 from pyetcd.member.member import Member
 from pyetcd.pb import kv_pb2 as kv
 from pyetcd.pb import rpc_pb2 as rpc

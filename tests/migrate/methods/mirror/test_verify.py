@@ -16,7 +16,7 @@ from pyetcd.migrate.methods.mirror.replication.lease_sync import LeaseSync
 from pyetcd.migrate.methods.mirror.verification import Verification
 from pyetcd.migrate.state.state_file import StateFile
 
-from pyetcd.durable_files import write_atomically
+from pyetcd.base.durable_files import write_atomically
 from pyetcd.operations.logs.logger import Logger, LogOutput
 from pyetcd.pb import kv_pb2 as kv
 from pyetcd.pb import rpc_pb2 as rpc

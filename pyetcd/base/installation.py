@@ -12,7 +12,7 @@ from typing import Any
 from urllib.parse import unquote, urlsplit
 
 DISTRIBUTION = "pyetcd-server"
-ROOT = Path(__file__).resolve().parent.parent
+ROOT = Path(__file__).resolve().parents[2]
 NEWEST_ROCKSDB_PYTHON = (3, 14)
 """The newest Python for which rocksdict has wheels. pyproject.toml and two scripts in tools/ have the same limit."""
 HAS_ROCKSDB = find_spec("rocksdict") is not None

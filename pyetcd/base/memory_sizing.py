@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from contextlib import suppress
 
-from pyetcd.cgroups import cgroup_memory_limit
+from pyetcd.base.cgroups import cgroup_memory_limit
 
 BASE_BYTES = 130 << 20
 BYTES_PER_KEY = 300  # for a key of 30 bytes

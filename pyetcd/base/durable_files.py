@@ -6,7 +6,7 @@ import os
 from errno import EINVAL, ENOSYS, ENOTSUP
 from pathlib import Path
 
-from .errors import naming
+from pyetcd.errors import naming
 
 
 def write_atomically(path: Path, text: str) -> None:

@@ -1,0 +1,1 @@
+"""Small private modules that several packages share. This file imports none of them, to keep startup fast."""
