@@ -32,6 +32,7 @@ class PagingClient(Client):
         lists: list[tuple[str, dict[str, Any]]] = [
             ("Range", pinned),
             ("Range", {**pinned, "key": self._keys[0] + b"\0", "limit": 2}),
+            ("Range", {**pinned, "key": self._load.prefix + b"z\0", "limit": 2}),  # This page is always empty.
             ("Range", {"count_only": True}),
             ("Range", {"keys_only": True}),
             ("Range", {**pinned, "key": self._random.choice(self._keys), "range_end": b"", "limit": 1}),
