@@ -66,6 +66,11 @@ class Endpoint:
         self._logins_end_at = max(now, self._logins_end_at) + self.login_seconds
         return self._logins_end_at - now
 
+    @property
+    def login_backlog(self):
+        """The seconds until all queued logins are done."""
+        return max(0.0, self._logins_end_at - self.node.clock.time)
+
     def handler(self, path):
         """Return the method at ``path``, and the function that starts a call, with the checks of the real router."""
         method = self.node.methods[path.encode()]

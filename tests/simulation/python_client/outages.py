@@ -1,7 +1,10 @@
 """The events of a simulation. Each one lasts about ``seconds``, and returns the logins that it may cost a client."""
 
 import asyncio
+from math import ceil
 
+from pyetcd.client.core.auth import SECOND_LOGIN_SECONDS
+from tests.simulation.clock import Violation
 from tests.simulation.python_client.transport import PING_SECONDS, PING_TIMEOUT
 
 DRAIN_SECONDS = 7.0  # After SIGTERM, etcd refuses new calls, and waits this long for the open watches.
@@ -39,7 +42,21 @@ async def lose_responses(world, seconds):
     await asyncio.sleep(seconds)
     for each in world.connections:
         each.loss = 0.0
-    return 0
+    return await _finish_lost_logins(world.cluster.endpoints)
+
+
+async def _finish_lost_logins(endpoints):
+    """Wait until no member has more queued logins than clients. Return the logins that the wait may cost a client.
+
+    A client must repeat a login whose connection was reset, and the member completes both logins.
+    """
+    backlog, waited = max(each.login_backlog for each in endpoints), 0
+    while any(each.login_backlog > len(each.connections) * each.login_seconds for each in endpoints):
+        if waited > 3 * backlog:
+            raise Violation(f"the clients kept a backlog of {backlog:.0f} s of logins going for {waited} s")
+        await asyncio.sleep(1)
+        waited += 1
+    return ceil(waited / SECOND_LOGIN_SECONDS)
 
 
 async def silence_connections(world, seconds):

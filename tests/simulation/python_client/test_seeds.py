@@ -41,5 +41,10 @@ def test_simulation_finds_a_planted_bug(name):
         assert any(bug.symptom in str(find_violation(seed, 1)) for seed in seeds)
 
 
+@LONG
+def test_programs_recover_after_connection_resets_have_queued_many_slow_logins():
+    assert find_violation(100016, 1) is None
+
+
 def test_seed_reproduces_its_run_exactly():
     assert run_seed(2, 1) == run_seed(2, 1)
