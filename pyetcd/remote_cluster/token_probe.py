@@ -6,15 +6,13 @@ See docs/concepts/how-migration-works.md#auth-tokens.
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Callable, Container
 from functools import partial
 
 import grpc
 
 Read = Callable[[str], grpc.Future]
 """Starts a small linearizable read with a token, or with "" for no token."""
-NO_RESPONSE = {grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.CANCELLED}
 
 
 class TokenProbe:
@@ -23,7 +21,8 @@ class TokenProbe:
     A member that is paused or has no quorum fails the first read. The probe never blocks, so it delays no failover.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, no_response: Container[grpc.StatusCode]) -> None:
+        self._no_response = no_response
         self.hanging_token: str | None = None
         self._running: set[str] = set()  # endpoints
         self._lock = threading.Lock()
@@ -35,13 +34,13 @@ class TokenProbe:
             self._running.add(endpoint)
 
         def send(sent_token: str) -> None:
-            with suppress(ValueError):  # The channel is closed.
+            try:
                 read(sent_token).add_done_callback(partial(judge, sent_token))
-                return
-            self._running.discard(endpoint)
+            except ValueError:  # The channel is closed.
+                self._running.discard(endpoint)
 
         def judge(sent_token: str, call: grpc.Call) -> None:
-            if not sent_token and call.code() not in NO_RESPONSE:
+            if not sent_token and call.code() not in self._no_response:
                 send(token)
                 return
             if sent_token and call.code() is grpc.StatusCode.DEADLINE_EXCEEDED:

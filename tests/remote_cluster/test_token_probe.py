@@ -9,7 +9,7 @@ from grpc import StatusCode
 
 from pyetcd.launch.polling import poll
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.remote_cluster.client import RANGE, AccessSettings, ClusterClient
+from pyetcd.remote_cluster.client import RANGE, RETRYABLE_CODES, AccessSettings, ClusterClient
 from pyetcd.remote_cluster.token_probe import TokenProbe
 from tests.servers import UPSTREAM_ETCD, Server, etcdctl
 from tests.upstream_tools import require_tool
@@ -25,7 +25,7 @@ from tests.upstream_tools import require_tool
     ],
 )
 def test_token_is_blamed_only_if_the_member_responds_without_it_and_hangs_with_it(codes, is_blamed):
-    probe, read = TokenProbe(), Mock()
+    probe, read = TokenProbe(RETRYABLE_CODES), Mock()
     for token in ("first", "second"):
         read.reset_mock()
         for code in codes:
@@ -38,9 +38,7 @@ def test_token_is_blamed_only_if_the_member_responds_without_it_and_hangs_with_i
 @pytest.mark.all
 def test_client_logs_in_again_if_its_token_has_a_raft_index_that_etcd_has_not_reached(tmp_path):
     require_tool("etcd")
-    server = Server(UPSTREAM_ETCD, tmp_path, ["--bcrypt-cost=4"])
-    server.start()
-    try:
+    with Server(UPSTREAM_ETCD, tmp_path, ["--bcrypt-cost=4"]) as server:
         for command in ("user add root:secret", "auth enable"):
             etcdctl(server.endpoint, *command.split()).check_returncode()
         with closing(ClusterClient([server.endpoint], AccessSettings(user="root", password="secret"))) as client:
@@ -52,5 +50,3 @@ def test_client_logs_in_again_if_its_token_has_a_raft_index_that_etcd_has_not_re
 
             assert not read()
             assert poll(read, 120)
-    finally:
-        server.kill()
