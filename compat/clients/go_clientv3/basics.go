@@ -253,7 +253,8 @@ func cluster(ctx context.Context, c *clientv3.Client) {
 	say("added", learner.Member.PeerURLs, learner.Member.IsLearner, len(learner.Members))
 	_, err = c.MemberAddAsLearner(ctx, []string{"http://localhost:9998"})
 	failed("second learner", err)
-	_, err = c.MemberAdd(ctx, []string{"http://localhost:9999"})
+	// A member ID is a hash of the URLs and the current second. With the learner's URL alone, the error would depend on the time.
+	_, err = c.MemberAdd(ctx, []string{"http://localhost:9999", "http://localhost:9996"})
 	failed("same URL", err)
 	_, err = c.MemberPromote(ctx, id)
 	failed("promote", err)
