@@ -128,3 +128,21 @@ def test_second_member_on_the_same_peer_address_fails_with_address_in_use() -> N
         await first.stop()
 
     run(live)
+
+
+@pytest.mark.parametrize(
+    ("advertised", "is_queued"), [("127.0.0.1:{}", False), ("localhost:{}", False), ("127.0.0.1:1", True)]
+)
+def test_starting_member_queues_peer_connections_only_behind_a_proxy(advertised: str, is_queued: bool) -> None:
+    async def live(reactor: LoopReactor) -> None:
+        port = free_port()
+        url = f"http://{advertised.format(port)}"
+        flags = (f"--listen-peer-urls=http://127.0.0.1:{port}", f"--initial-advertise-peer-urls={url}")
+        server = new_server(reactor, "memory", "m", *flags)
+        assert is_free(f"127.0.0.1:{port}") != is_queued
+        await started(server)
+        server.serve()
+        assert not is_free(f"127.0.0.1:{port}")
+        await server.stop()
+
+    run(live)

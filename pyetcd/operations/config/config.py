@@ -170,6 +170,14 @@ class Config(NamedTuple):
         """The source address for connections to peers (SetMemberLocalAddr), or "" to let the system choose."""
         return first_routable_ip(self.initial_advertise_peer_urls) if self.gate("SetMemberLocalAddr") else ""
 
+    @property
+    def has_peer_proxy(self) -> bool:
+        """True if the member advertises a peer port on which it does not listen, so a proxy must forward that port."""
+        advertised = self.initial_advertise_peer_urls
+        own = {url.port for url in self.listen_peer_urls if not url.is_socket}
+        is_set = advertised != FLAGS["initial-advertise-peer-urls"].default
+        return is_set and any(not url.is_socket and url.port not in own for url in advertised)
+
     def gate(self, name: str) -> bool:
         """Return whether a feature gate is on."""
         return feature_gates.enabled(dict(self.feature_gates), name)

@@ -155,8 +155,11 @@ class Listeners:
                 raise
 
     def _bind_peer(self, listener: BoundListener, info: TLSInfo) -> None:
-        """Bind a peer socket, but do not listen on it yet. Early connections are then refused instead of queued."""
-        self._bind(listener, listen=False)
+        """Bind a peer socket, but do not listen on it yet. Early connections are then refused instead of queued.
+
+        Behind a proxy, listen at once. A proxy may not pass on the refusal, and the peer would wait for a timeout.
+        """
+        self._bind(listener, listen=self._config.has_peer_proxy)
         if listener.url.is_secure:
             if info.empty:
                 raise ListenError(
