@@ -29,16 +29,18 @@ class PagingClient(Client):
 
     def _other_lists(self) -> list[tuple[str, dict[str, Any]]]:
         pinned = {"revision": self._page_revision}
+        empty = {**pinned, "key": self._load.prefix + b"z\0", "limit": 2}  # No client writes a later key.
         lists: list[tuple[str, dict[str, Any]]] = [
             ("Range", pinned),
             ("Range", {**pinned, "key": self._keys[0] + b"\0", "limit": 2}),
-            ("Range", {**pinned, "key": self._load.prefix + b"z\0", "limit": 2}),  # This page is always empty.
+            ("Range", empty),
             ("Range", {"count_only": True}),
             ("Range", {"keys_only": True}),
             ("Range", {**pinned, "key": self._random.choice(self._keys), "range_end": b"", "limit": 1}),
             ("RangeStream", {}),
             ("RangeStream", {"limit": 2}),
             ("RangeStream", {**pinned, "key": self._keys[0] + b"\0", "limit": 2}),
+            ("RangeStream", empty),
         ]
         return lists if self._load.checks_all_fields else lists[:1]
 
