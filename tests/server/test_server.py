@@ -138,7 +138,7 @@ def test_starting_member_queues_peer_connections_only_behind_a_proxy(advertised:
         port = free_port()
         url = f"http://{advertised.format(port)}"
         flags = (f"--listen-peer-urls=http://127.0.0.1:{port}", f"--initial-advertise-peer-urls={url}")
-        server = new_server(reactor, "memory", "m", *flags, f"--initial-cluster=m={url}")
+        server = new_server(reactor, "memory", "m", *flags, f"--initial-cluster=default={url}")
         assert is_free(f"127.0.0.1:{port}") != is_queued
         await started(server)
         server.serve()
