@@ -74,6 +74,21 @@ def test_run_passes_only_if_each_case_has_its_expected_result(
     assert text in capsys.readouterr().out
 
 
+def test_second_attempt_starts_only_after_all_other_tests_have_finished(monkeypatch):
+    finished = []
+
+    def run_test(suite, name, server, cases, limit):
+        is_first = name == "TestWatchDelayForPeriodicProgressNotification" and name not in finished
+        finished.append(name)
+        return Outcome(dict.fromkeys(cases, "fail" if is_first else "pass"), "")
+
+    monkeypatch.setattr(command, "run_test", run_test)
+    monkeypatch.setattr(command, "suites", lambda: [Suite(name, None, None, None) for name in SUITES])
+    monkeypatch.setattr("sys.argv", ["upstream", "--only", "TestWatchDelay"])
+    assert command.main() == 0
+    assert len(finished) == 4 and finished[-1] == finished[0]
+
+
 @pytest.mark.parametrize(("result", "status"), [("{}/Kill", 0), ("TestRobustnessRegression", 1)])
 def test_robustness_run_fails_if_a_scenario_did_not_run(result, status, monkeypatch):
     monkeypatch.setattr(command.robustness, "play", lambda name, *_: Outcome({result.format(name): "pass"}, ""))

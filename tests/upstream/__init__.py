@@ -8,8 +8,8 @@ version, so some clusters are mixed.
 A run passes if exactly the cases of reasons.txt fail. A case that selected.txt lists as failing on etcd may also fail,
 but only if etcd fails it again in the same run.
 
-The suites have tight time limits, so a case that fails unexpectedly runs a second time. The output names the cases that
-needed the second attempt. The logs of failed attempts are saved in build/upstream/.
+The suites have tight time limits, so a case that fails unexpectedly runs a second time, alone. The output names the
+cases that needed the second attempt. The logs of failed attempts are saved in build/upstream/.
 
 The suites come from the Go module go.etcd.io/etcd/tests/v3, and are cached outside the repository. This directory has
 three lists:

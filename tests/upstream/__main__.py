@@ -79,30 +79,26 @@ def failures_shared_with_etcd(selected: list[Line], ours: report.Verdicts, optio
 
 
 def all_verdicts(selected: list[Line], options: argparse.Namespace) -> dict[tuple[str, str], str]:
-    """Return the result of each case, by suite and name."""
+    """Return the result of each case, by suite and name.
+
+    The suites assume an idle machine, so unexpected failures run again at the end, one test at a time.
+    """
     by_name = {suite.name: suite for suite in suites()}
+    server, reasons = shlex.split(options.server), expected_failures(options)
 
     def of_one_test(lines: list[Line]) -> dict[tuple[str, str], str]:
-        found = run_with_retries(by_name[lines[0].suite], lines[0].test, [line.case for line in lines], options)
-        return {(line.suite, line.case): found.get(line.case, "fail") for line in lines}
+        suite, cases = by_name[lines[0].suite], [line.case for line in lines]
+        found = run_test(suite, lines[0].test, server, cases, limit=options.limit).verdicts
+        return {(suite.name, case): found.get(case, "fail") for case in cases}
 
     with ThreadPoolExecutor(options.jobs if own_network() else 1) as pool:
-        return dict(ChainMap(*pool.map(of_one_test, lists.by_test(selected).values())))
-
-
-def run_with_retries(suite: Suite, test: str, wanted: list[str], options: argparse.Namespace) -> dict[str, str]:
-    """Return the results of the ``wanted`` cases.
-
-    Unexpected failures are retried, because the suites assume an idle machine.
-    """
-    server, reasons = shlex.split(options.server), expected_failures(options)
-    found = dict(run_test(suite, test, server, wanted, limit=options.limit).verdicts)
-    should_pass = [case for case in wanted if not lists.reason(reasons, suite.name, case)]
+        verdicts = dict(ChainMap(*pool.map(of_one_test, lists.by_test(selected).values())))
+    should_pass = [line for line in selected if not lists.reason(reasons, line.suite, line.case)]
     for _ in range(options.tries - 1):
-        if missing := [case for case in should_pass if found.get(case) not in report.PASSES]:
-            again = run_test(suite, test, server, missing, limit=options.limit).verdicts
-            found |= {case: report.RETRIED for case in missing if again.get(case) == "pass"}
-    return found
+        missing = [line for line in should_pass if verdicts[line.suite, line.case] not in report.PASSES]
+        for lines in lists.by_test(missing).values():
+            verdicts |= {case: report.RETRIED for case, verdict in of_one_test(lines).items() if verdict == "pass"}
+    return verdicts
 
 
 def run_test(suite: Suite, test: str, server: list[str], cases: list[str], *, limit: float) -> Outcome:
