@@ -4,7 +4,8 @@ Most scenarios choose their fault at random, so there is no list of cases and ev
 are used (see fail_points.py). Downgrades are skipped, because etcd 3.6 cannot read a pyetcd data directory.
 
 Issue20221 requires idle CPU cores, because a member with a one-way partition must fall 20 revisions behind within a
-minute.
+minute. A pyetcd member falls behind only after 512 unacknowledged appends. If the streams time out before that, its
+acknowledgments bypass the partition in POST requests, and the test fails with "failed triggering failpoint".
 """
 
 from __future__ import annotations
