@@ -3,7 +3,7 @@
 #
 #   make serve      Start a server on port 2379.
 #                     Example: ARGS="--data-dir /tmp/data"
-#   make test       Run the short tests and one scenario for each main use (about five minutes).
+#   make test       Run the short tests and one scenario for each main use (five to ten minutes).
 #                     Example: PYTEST="tests/state/mvcc -k compact"
 #   make quick      Run the tests that need no server or network (about two minutes).
 #   make test-all   Run the short and the long tests, as CI does.
