@@ -20,8 +20,12 @@ def run_pytest(folder, *arguments, **variables):
 
 
 def guide_files(page):
-    """Return the name and the text of each file that a testing guide shows."""
-    return _FILE.findall((ROOT / "docs/guides/testing" / page).read_text())
+    """Return the name and the text of each file that a testing guide shows, with waits that suit a busy machine.
+
+    A kopf operator needs about 4 s of CPU time to start, and it starts twice during the wait if it crashes.
+    """
+    text = (ROOT / "docs/guides/testing" / page).read_text()
+    return _FILE.findall(re.sub(r"timeout_seconds=\d+", "timeout_seconds=600", text))
 
 
 def users_environment(plane, home):
