@@ -21,7 +21,7 @@ from ..state.operation_mutex import OperationLock
 from ..state.states import State
 from .options import CutoverOptions, Direction
 from .route_checks import RoutePlan
-from .routing import Router, proxy_problem
+from .routing import Router, proxy_problem_after_route
 from .sides import Side
 from .streams import Stream
 
@@ -79,7 +79,7 @@ class Switch:
             self.reverse()
             self.route()
         self.finish()
-        if problem := proxy_problem(self._state_file):
+        if problem := proxy_problem_after_route(self._state_file):
             self._failures.append(f"However, {problem}")
         if self._failures:
             outcome = f"the {self.direction} was committed, so {self.new.name} is the primary"

@@ -42,6 +42,14 @@ def proxy_problem(state_file: StateFile) -> str:
     return check_current_route(_proxies(routing), _primary_urls(routing, state_file), has_switched=has_switched)
 
 
+def proxy_problem_after_route(state_file: StateFile) -> str:
+    """Like ``proxy_problem``, but confirm a problem with a second check.
+
+    All clients reconnect at once after a route, so the first probe can time out in the queue of a healthy primary.
+    """
+    return proxy_problem(state_file) and proxy_problem(state_file)
+
+
 def _proxies(routing: Routing) -> Proxies:
     return Proxies(routing["proxy"], routing["proxy_hosts"])
 
