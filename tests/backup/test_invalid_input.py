@@ -106,7 +106,7 @@ def test_restore_fails_when_change_file_is_missing(archive: Path, capsys: pytest
 def test_restore_does_not_overwrite_existing_file(archive: Path, capsys: pytest.CaptureFixture[str]) -> None:
     archive.with_suffix(".db").write_text("precious")
     assert restore(archive, "--revision=5") == 1
-    assert "archive.db: File exists" in capsys.readouterr().err
+    assert "archive.db: File exists; choose another output file" in capsys.readouterr().err
     assert archive.with_suffix(".db").read_text() == "precious"
 
 

@@ -288,7 +288,7 @@ def _publish(scratch: Path, target: Path) -> None:
 def check_not_exists(target: Path) -> None:
     """Raise FileExistsError if ``target`` exists."""
     if os.path.lexists(target):
-        raise FileExistsError(EEXIST, os.strerror(EEXIST), str(target))
+        raise FileExistsError(EEXIST, f"{os.strerror(EEXIST)}; choose another output file", str(target))
 
 
 def _sync(path: Path) -> None:
