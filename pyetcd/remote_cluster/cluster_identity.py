@@ -19,7 +19,6 @@ ClusterIdentity has three checks:
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -32,12 +31,10 @@ from pyetcd.pb import rpc_pb2 as rpc
 
 from .client import TXN, ClusterClient
 from .cluster_fingerprint import MAX_CHANGES, ClusterFingerprint, ModRevisions, has_change, read_mod_revision
-from .endpoint_check import EXPIRING_RPCS, READS
+from .endpoint_check import READS
 from .errors import ClusterError, ClusterUnavailable, MemberExited, UnverifiedCluster, WrongCluster
 from .member_discovery import MemberDiscovery
 
-CHECK_VALID_SECONDS = 0.2
-"""How long a check stays valid for requests whose effect expires automatically. Lease grants can be very frequent."""
 DELETE = 1
 SharesHistory = Callable[[ClusterClient], bool | None]
 """A read-only check of whether a cluster has the expected history. It returns None if no comparison is possible."""
@@ -85,7 +82,6 @@ class ClusterIdentity:
         self._lock = Lock()
         self._verify_lock = RLock()
         self._verified: set[str] = set()
-        self._last_check = "", 0.0  # the last endpoint that was checked, and the time of the check
         self._discovery = MemberDiscovery(client)
         self._read(state_file.get(name, {}))
         client.identity = self
@@ -111,7 +107,7 @@ class ClusterIdentity:
             with self._verify_lock:
                 if endpoint not in self._verified:
                     self.verify(endpoint)
-        elif path not in READS and path != TXN and not (path in EXPIRING_RPCS and self._was_recently_checked(endpoint)):
+        elif path not in READS and path != TXN:
             self.check_still_same(endpoint)
 
     def _require_response(self, endpoint: str) -> None:
@@ -120,12 +116,7 @@ class ClusterIdentity:
             member = self.client.for_endpoint(endpoint)
             member.require_response(member.retry_timeout)
 
-    def _was_recently_checked(self, endpoint: str) -> bool:
-        checked, since = self._last_check
-        return checked == endpoint and time.monotonic() - since < CHECK_VALID_SECONDS
-
     def mark_unverified(self, endpoint: str = "") -> None:
-        self._last_check = "", 0.0
         if endpoint:
             self._verified.discard(endpoint)
         else:
@@ -168,7 +159,6 @@ class ClusterIdentity:
                     put.key or operation.request_delete_range.key, revision if put.key else 0, put.lease
                 )
             self.revision = revision
-        self._last_check = self.client.endpoint, time.monotonic()
         if was_empty and self.fingerprint:  # The saved record recognizes only a cluster without keys.
             with suppress(OSError):  # The periodic save reports this error.
                 self.state_file.save(**self.as_dict())
@@ -250,7 +240,6 @@ class ClusterIdentity:
         except ClusterError:
             self.client.next_endpoint(endpoint_in_use)
             raise
-        self._last_check = endpoint_in_use, time.monotonic()
 
     def check_connection(self, cluster: ClusterClient) -> None:
         header = self._header(cluster, cluster.endpoint)
