@@ -15,7 +15,7 @@ from tests import fast_start
 from tests.examples import load_profiles
 from tests.servers import GO_GC_ENVIRONMENT
 
-PLUGINS = ("cleanup", "file_groups", "hangs", "leaks", "offline", "selection", "skips")
+PLUGINS = ("cleanup", "cpu_time", "file_groups", "hangs", "leaks", "offline", "selection", "skips")
 pytest_plugins = [f"tests.plugins.{name}" for name in PLUGINS]
 
 load_profiles()
