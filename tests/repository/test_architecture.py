@@ -67,9 +67,10 @@ ASYNCIO_ALLOWED = (
     "pyetcd/transport/net/reactor/",
     "pyetcd/client/",
     "pyetcd/testing/",
+    "pyetcd/launch/conda_download.py",
     "pyetcd/launch/install_tools.py",
 )
-"""Only the reactor, the APIs for asyncio applications and py-rattler's caller use asyncio. Other code uses Twisted."""
+"""Only the reactor, the APIs for asyncio applications and py-rattler's callers use asyncio. Other code uses Twisted."""
 
 
 class ImportEdge(NamedTuple):

@@ -8,6 +8,7 @@ import sys
 
 import pytest
 
+from pyetcd.launch import conda_download
 from tests.conda_channel import write_package
 from tests.upstream_tools import ROOT
 from tools import download_python
@@ -74,6 +75,6 @@ def test_download_that_is_stopped_by_a_signal_leaves_nothing(tmp_path):
 
 def test_downloaded_python_trusts_the_cas_of_the_system(channel, tmp_path, monkeypatch):
     (system := tmp_path / "system.crt").write_text("corporate CA")
-    monkeypatch.setattr(download_python, "SYSTEM_CA_FILES", (str(tmp_path / "missing"), str(system)))
+    monkeypatch.setattr(conda_download, "SYSTEM_CA_FILES", (str(tmp_path / "missing"), str(system)))
     download_python.download(tmp_path / "venv/python", channel.as_uri())
     assert (tmp_path / "venv/python/ssl/cert.pem").read_text() == "corporate CA"
