@@ -10,8 +10,8 @@ import sys
 CONFLICT = (
     "pyetcd-server shares this environment with another distribution that installs a package named pyetcd "
     "(etcd-sdk-python or pyetcd), and their files conflict. Run `pip uninstall pyetcd-server etcd-sdk-python pyetcd`, "
-    "and then install only one of them. To use the pyetcd command as well, install pyetcd-server separately with "
-    "`uv tool install` or `pipx install`"
+    "and then install only one of them. To use the pyetcd command as well, run `uv tool install .` or "
+    "`pipx install .` in a clone of pyetcd"
 )
 
 

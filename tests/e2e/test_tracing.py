@@ -166,4 +166,5 @@ def test_missing_tracing_packages_are_reported_with_install_hint(tmp_path: Path)
         f"sys.exit(main(['--data-dir={tmp_path / 'd'}', '--enable-distributed-tracing']))"
     )
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, timeout=60)
-    assert done.returncode == 1 and 'Install \\"pyetcd-server[tracing]\\"' in done.stderr
+    assert done.returncode == 1 and "pyetcd-server" not in done.stderr
+    assert " opentelemetry-sdk opentelemetry-exporter-otlp-proto-grpc`" in done.stderr

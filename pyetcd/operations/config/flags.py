@@ -525,7 +525,7 @@ _group(
         BOOL,
         False,
         S,
-        "Send traces to an OpenTelemetry collector. Requires the optional dependencies in pyetcd-server[tracing].",
+        "Send traces to an OpenTelemetry collector. Requires the dependencies of pyetcd's 'tracing' extra.",
     ),
     (
         "distributed-tracing-address",

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from importlib.util import find_spec
 
+from pyetcd.base.installation import install_command
 from pyetcd.command_line.redact_args import without_secrets
 from pyetcd.errors import ConfigError
 from pyetcd.go_compat.flag_values import format_duration
@@ -153,5 +154,5 @@ def _check_tracing_packages() -> None:
         if not found:
             raise ConfigError(
                 "--enable-distributed-tracing requires the optional `tracing` dependencies. "
-                'Install "pyetcd-server[tracing]" with pip'
+                f"Run `{install_command()} opentelemetry-sdk opentelemetry-exporter-otlp-proto-grpc`"
             )
