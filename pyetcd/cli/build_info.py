@@ -25,7 +25,15 @@ def find_commit(root: Path = ROOT) -> str:
         # Git also searches parent directories, where it could find the repository of an unrelated project.
         if not (root / ".git").exists():
             return ""
-        command = ["git", "describe", "--always", "--dirty", "--abbrev=40", "--exclude=*"]
-        return subprocess.run(command, cwd=root, capture_output=True, text=True, check=True).stdout.strip()
+        is_dirty = _git(root, "status", "--porcelain", "--untracked-files=no")
+        return _git(root, "rev-parse", "--verify", "HEAD") + ("-dirty" if is_dirty else "")
     except (OSError, subprocess.CalledProcessError):
         return ""
+
+
+def _git(root: Path, *arguments: str) -> str:
+    # Without the option, Git rewrites its index, which would belong to root after `sudo pip install .`.
+    command = ["git", "--no-optional-locks", *arguments]
+    return subprocess.run(
+        command, cwd=root, capture_output=True, text=True, errors="replace", check=True
+    ).stdout.strip()

@@ -78,6 +78,13 @@ def test_web_assets_are_in_the_wheel(wheel_files: set[str]) -> None:
     assert assets <= wheel_files
 
 
+def test_wheel_contains_the_source_of_the_raft_extension_without_build_files(wheel_files):
+    prefix = "pyetcd/consensus/raft/raftcore-source/"
+    source = {name.removeprefix(prefix) for name in wheel_files if name.startswith(prefix)}
+    assert {"Cargo.lock", "src/lib.rs", "messages/src/lib.rs", "protobuf/Cargo.toml"} <= source
+    assert not [name for name in source if name.startswith("target/")]
+
+
 def test_wheel_installs_only_the_pyetcd_package_its_entry_points_and_its_twisted_plugin(wheel_files: set[str]) -> None:
     tops = {name.split("/")[0] for name in wheel_files}
     assert {top for top in tops if not top.endswith((".dist-info", ".data"))} == {"pyetcd", "pyetcd_entry", "twisted"}
@@ -147,7 +154,7 @@ def test_compiled_wheel_has_a_tag_that_pip_prefers_to_the_generic_wheels(
             setuptools, "setup", lambda compiled=compiled, **arguments: setup_arguments.update({compiled: arguments})
         )
         runpy.run_path("setup.py")
-    assert setup_arguments[""]["options"] == {"bdist_wheel": {"py_limited_api": "cp311"}}
+    assert setup_arguments[""]["options"]["bdist_wheel"] == {"py_limited_api": "cp311"}
     assert "bdist_wheel" not in setup_arguments["1"]["options"]  # type: ignore[operator]
     assert "rust_extensions" in setup_arguments["1"]
     supported_tags = [f"{tag.interpreter}-{tag.abi}" for tag in sys_tags()]
