@@ -14,6 +14,7 @@ from typing import Any
 import pytest
 import yaml
 
+from pyetcd.base.installation import NEWEST_ROCKSDB_PYTHON
 from tools.release import notes, sums
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -144,8 +145,6 @@ def test_nothing_is_published_before_all_tests_have_passed() -> None:
     assert [name for name, job in jobs.items() if job.get("permissions", {}).get("contents") == "write"] == ["publish"]
 
 
-def test_every_tested_python_version_gets_a_compiled_wheel() -> None:
-    from tests.clusters.python_versions import PYTHONS
-
+def test_every_python_version_that_runs_the_server_gets_a_compiled_wheel() -> None:
     built = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["cibuildwheel"]["build"]
-    assert built == [f"cp{version.replace('.', '')}-*" for version in PYTHONS]
+    assert built == [f"cp3{minor}-*" for minor in range(11, NEWEST_ROCKSDB_PYTHON[1] + 1)]
