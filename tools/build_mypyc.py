@@ -24,6 +24,7 @@ from tools.wheel import ROOT, build_compiled
 FOLDER = ROOT / "build" / "compiled"
 SERVER = FOLDER / "bin" / "pyetcd"
 CHECKSUM_FILE = FOLDER / "made-of"
+RAFT_PACKAGE = "pyetcd/consensus/raft"
 
 
 def is_current() -> bool:
@@ -44,11 +45,14 @@ def source_checksum() -> str:
     """Return a checksum of the build's inputs: the Python version, the source and any built Raft extension."""
     parts = ("pyetcd", "pyetcd_entry", "migrate", "backup", "conformance", "compat")
     paths = [path for part in parts for path in (ROOT / part).rglob("*.py")]
-    engines = (ROOT / "pyetcd" / "consensus" / "raft").glob("raftcore*.so")
     digest = hashlib.sha256(sys.version.encode())
-    for path in (ROOT / "setup.py", ROOT / "deploy" / "etcd_proxy.py", *sorted(paths), *engines):
+    for path in (ROOT / "setup.py", ROOT / "deploy" / "etcd_proxy.py", *sorted(paths), *built_extensions()):
         digest.update(f"{path.relative_to(ROOT)}\n".encode() + path.read_bytes())
     return digest.hexdigest()
+
+
+def built_extensions() -> list[Path]:
+    return sorted((ROOT / RAFT_PACKAGE).glob("raftcore*.so"))
 
 
 def has_compiler() -> bool:
@@ -60,12 +64,17 @@ def make() -> None:
     checksum = source_checksum()
     CHECKSUM_FILE.unlink(missing_ok=True)
     with tempfile.TemporaryDirectory() as scratch:
-        wheel = build_compiled(Path(scratch))
+        wheel = build_compiled(Path(scratch), engine="without")
         venv.create(FOLDER, symlinks=True)
         shared = sysconfig.get_path("purelib")
-        Path(sysconfig.get_path("purelib", vars={"base": str(FOLDER)}), "shared.pth").write_text(f"{shared}\n")
+        packages = Path(sysconfig.get_path("purelib", vars={"base": str(FOLDER)}))
+        (packages / "shared.pth").write_text(f"{shared}\n")
         pip = [sys.executable, "-m", "pip", "--disable-pip-version-check", "--python", str(FOLDER)]
         subprocess.run([*pip, "install", "--quiet", "--no-deps", "--force-reinstall", str(wheel)], check=True)
+    # The clone's extension is copied, because the Rust toolchain that built it may have been removed.
+    for extension in built_extensions():
+        (packages / RAFT_PACKAGE / extension.name).unlink(missing_ok=True)  # A running member may have it mapped.
+        shutil.copy(extension, packages / RAFT_PACKAGE)
     CHECKSUM_FILE.write_text(checksum)
 
 
