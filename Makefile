@@ -9,7 +9,7 @@
 #   make test-all   Run the short and the long tests, as CI does.
 #   make check      Check style, types, generated code and import layers.
 #   make docs       Build the documentation site into build/docs.
-#   make cluster    Start a three-node cluster in this terminal. Requires Rust.
+#   make cluster    Start a three-node cluster in this terminal. Downloads Rust once, if necessary.
 #   make compiled   Build the server with mypyc, which reduces CPU usage. Requires a C compiler.
 #   make more       List the other targets, such as benchmarks and fault-injection tests.
 #
@@ -20,7 +20,7 @@
 #+  make test-compiled       Run the tests of `make test` with the mypyc build as the server.
 #+  Building:
 #+  make peers               Build etcd, etcdctl and other reference binaries into .peers/bin. Requires Go.
-#+  make engine              Rebuild the Raft extension. Requires Rust.
+#+  make engine              Build the Raft extension. Downloads Rust if necessary.
 #+  make wheel               Build wheels with the Raft extension into dist/. Requires Rust.
 #+  make images              Build both container images, and check that they serve requests. Requires Docker.
 #+  make links               Link the tool packages into pyetcd/ for editors and mypy. Other targets also do this.
@@ -121,7 +121,7 @@ ENGINE := $(if $(RUST),$(VENV)/.engine)
 serve: $(VENV)/.installed
 	@$(BIN)/python -m tools.run_server $(ARGS)
 
-cluster: $(VENV)/.installed $(ENGINE)
+cluster: $(VENV)/.installed $(VENV)/.engine
 	@$(BIN)/python -m tools.run_cluster $(ARGS)
 
 .PHONY: compiled
@@ -154,7 +154,8 @@ release-check: $(VENV)/pyvenv.cfg
 .PHONY: test-tools
 test-tools:
 	@$(MAKE) --no-print-directory --silent --jobs 3 $(VENV)/.collected $(VENV)/.installed-test peers-if-go .peers/.downloaded
-	@$(if $(RUST),true,echo "Without Rust 1.85 or newer, the tests of multi-node clusters are skipped.")
+	@$(if $(RUST),true,test -e $(VENV)/.engine || \
+	  echo "Without Rust 1.85 or newer, the tests of multi-node clusters are skipped until you run 'make engine'.")
 
 # The separate cache leaves the user's own programs at their versions. `make backup-peers` installs the same programs.
 .peers/.downloaded: backup/backup.mk | $(VENV)/.test-packages
@@ -358,16 +359,17 @@ $(VENV)/.installed-dev: $(VENV)/.installed-test
 	@$(INSTALL) --editable '.[test,dev]'
 	@touch $@
 
-# Rebuilds the Raft extension even if the timestamps say that it is current.
-.PHONY: engine
-engine:
-	@rm -f $(VENV)/.engine
-	@$(MAKE) --no-print-directory $(VENV)/.engine
+# Only these two targets may download Rust. The build then also needs the packages, to check an existing extension.
+CAN_DOWNLOAD_RUST := $(filter cluster engine,$(MAKECMDGOALS))
 
-$(VENV)/.engine: $(wildcard raftcore/Cargo.* raftcore/src/*.rs raftcore/*/Cargo.toml raftcore/*/src/*.rs)
-	@echo "Building the Raft extension. The first build takes about a minute."
-	@sh tools/build_extension.sh
-	@mkdir -p $(VENV) && touch $@
+# Checks the Raft extension even if the timestamps say that it is current.
+.PHONY: engine
+engine: $(VENV)/.engine
+
+$(VENV)/.engine: $(wildcard raftcore/Cargo.* raftcore/src/*.rs raftcore/*/Cargo.toml raftcore/*/src/*.rs) \
+  $(if $(filter engine,$(MAKECMDGOALS)),always) | $(VENV)/pyvenv.cfg $(if $(CAN_DOWNLOAD_RUST),$(VENV)/.installed)
+	@$(BIN)/python -m pyetcd.cli.raft_extension $(if $(CAN_DOWNLOAD_RUST),,--no-download)
+	@touch $@
 
 # If Python is configured not to write bytecode, every server start would spend 0.25 s of CPU on compiling.
 .PHONY: bytecode

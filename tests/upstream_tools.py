@@ -40,7 +40,7 @@ def has_raft_extension() -> bool:
 def require_raft_extension() -> None:
     """Require the Raft extension, without which a multi-node cluster cannot start."""
     if not has_raft_extension():
-        skip_or_fail("the Raft extension is not built: install Rust and run `make engine`")
+        skip_or_fail("the Raft extension is not built: run `make engine`")
 
 
 def require_in_process_cluster() -> None:

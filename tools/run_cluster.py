@@ -26,10 +26,7 @@ from tools import build_mypyc
 QUIET = ("--log-level=warn", "--log-format=console")
 POLL_SECONDS, TIMEOUT_SECONDS = 0.2, 2.0
 LAST_EXIT_SECONDS = 1.0  # the wait for the last member to exit after the others have
-NO_RAFT_EXTENSION = (
-    "cannot start a cluster because the Raft extension is not built: "
-    "install Rust 1.85 or later from https://rustup.rs, and run 'make cluster' again"
-)
+NO_RAFT_EXTENSION = "cannot start a cluster because the Raft extension is missing. Run 'make engine', and try again"
 
 
 class Member(NamedTuple):

@@ -30,7 +30,7 @@ def require_rocksdb() -> None:
     advice = f"Install the command with Python {newest}: `uv tool install --python {newest} {_requirement()}`"
     if sys.version_info[:2] <= NEWEST_ROCKSDB_PYTHON:
         advice += f". To keep this environment, run `{install_command()} rocksdict` instead"
-    elif _is_clone():
+    elif is_clone():
         advice += ". In the clone, you can also delete .venv and run `make serve`"
     raise RocksDBMissing(
         "a data directory requires RocksDB, but the rocksdict package is not installed for Python "
@@ -48,16 +48,19 @@ def is_compiled() -> bool:
 
 def raft_extension_advice() -> str:
     """Return a sentence with the command that builds the Raft extension for this installation."""
-    if _is_clone():
-        return f"Install Rust 1.85 or later, and then run `make engine` in {ROOT}"
-    variables = "PYETCD_ENGINE=required" + (" PYETCD_COMPILED=1" if is_compiled() else "")
-    # Without these options, pip and uv keep the installed package or reuse the wheel that they built without Rust.
-    options = "--force-reinstall --no-deps --no-cache-dir"
-    command = f"{variables} {install_command()} {options} {_requirement(from_source=True)}"
-    return f"Install Rust 1.85 or later, and then run `{command}`"
+    if is_clone():
+        return f"To build the extension, run `make engine` in {ROOT}"
+    return f"To build the extension, run `{_own_command()} tools install raft-extension`"
 
 
-def _is_clone() -> bool:
+def _own_command() -> str:
+    """Return the shell command for this installation. Another pyetcd, or none, can be in the reader's PATH."""
+    script = Path(sys.executable).with_name("pyetcd")
+    return shlex.join([str(script)] if script.exists() else [sys.executable, "-m", "pyetcd.cli.main"])
+
+
+def is_clone() -> bool:
+    """Return whether pyetcd runs from its source tree."""
     return (ROOT / "raftcore" / "Cargo.toml").exists()
 
 
@@ -66,15 +69,15 @@ def install_command() -> str:
     return f"uv pip install --python {python}" if _metadata("INSTALLER") == "uv" else f"{python} -m pip install"
 
 
-def _requirement(from_source: bool = False) -> str:
+def _requirement() -> str:
     """Return the shell argument that installs pyetcd again from the same place (PEP 610)."""
-    if _is_clone():
+    if is_clone():
         return shlex.quote(str(ROOT))
     origin: dict[str, Any] = json.loads(_metadata("direct_url.json") or "{}")
     url = origin.get("url", "")
     if vcs := origin.get("vcs_info"):
         return shlex.quote(f"{vcs['vcs']}+{url}@{vcs['commit_id']}")
-    if not url or (from_source and url.endswith(".whl")):
+    if not url:
         return "PATH_OF_A_PYETCD_CLONE"
     return shlex.quote(unquote(urlsplit(url).path) if url.startswith("file:") else url)
 

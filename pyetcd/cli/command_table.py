@@ -30,7 +30,7 @@ SUMMARIES = {
     "envtest": "Run a Go envtest suite with stale caches or lost responses",
     "conformance": "Test a server against the behavior of upstream etcd",
     "compat": "Test client libraries, or record and replay client traffic",
-    "tools": "Download etcdctl, kubectl and the Kubernetes API server",
+    "tools": "Download etcdctl and Kubernetes, or build the Raft extension",
     "completion": "Print a shell completion script",
     "version": "Print the version and commit of pyetcd",
     "help": "Show help for a command",

@@ -17,6 +17,8 @@ from pyetcd.command_line.parser import CommandParser
 from pyetcd.command_line.terminal import can_redraw
 from pyetcd.launch.tools import PACKAGES, tools_directory
 
+RAFT_EXTENSION = "raft-extension"
+
 
 def main(arguments: Sequence[str]) -> int:
     """Run a subcommand, and return the exit status."""
@@ -24,7 +26,13 @@ def main(arguments: Sequence[str]) -> int:
     if args.verb == "path":
         print(tools_directory())
         return 0
-    status = _install(args)
+    names = [name for name in args.programs or PACKAGES if name != RAFT_EXTENSION]
+    if RAFT_EXTENSION in args.programs:
+        from pyetcd.cli.raft_extension import install_raft_extension
+
+        if (status := install_raft_extension(args.channel)) or not names:
+            return status
+    status = _install(names, args)
     if sys.modules.get("rattler"):
         # py-rattler's threads cannot be stopped, and they crash if they call Python while the interpreter shuts down.
         sys.stdout.flush()
@@ -32,7 +40,7 @@ def main(arguments: Sequence[str]) -> int:
     return status
 
 
-def _install(args: argparse.Namespace) -> int:
+def _install(names: Sequence[str], args: argparse.Namespace) -> int:
     from pyetcd.launch.install_tools import ALTERNATIVES, InstallError, install_tools
 
     directory, report = tools_directory(), partial(print, file=sys.stderr, flush=True)
@@ -42,7 +50,6 @@ def _install(args: argparse.Namespace) -> int:
             f"`{install_command()} py-rattler`. If py-rattler does not support this platform, {ALTERNATIVES}"
         )
         return 1
-    names = args.programs or list(PACKAGES)
     try:
         installed = install_tools(
             names,
@@ -69,19 +76,34 @@ def _install(args: argparse.Namespace) -> int:
 
 def build_parser() -> CommandParser:
     """Return the parser of ``pyetcd tools``."""
-    parser = CommandParser("pyetcd tools", "Download etcdctl and the Kubernetes programs.", "pyetcd tools install")
+    parser = CommandParser(
+        "pyetcd tools",
+        "Download etcdctl and the Kubernetes programs, or build the Raft extension.",
+        "pyetcd tools install",
+    )
     add = parser.add_command(
         "install",
-        "Download programs into your cache directory",
+        "Download programs, or build the Raft extension",
         """Download programs from conda-forge into your cache directory, and verify their checksums. The command needs
-        the py-rattler package, but not root access, Go or conda.""",
+        the py-rattler package, but not root access, Go or conda.
+
+        With the argument raft-extension, build the extension that multi-node clusters need, and add it to this
+        installation. Without a usable Rust toolchain, the command downloads one (about 400 MB), and removes it after
+        the build. This works without py-rattler.""",
         """
         pyetcd tools install
         pyetcd tools install kube-apiserver kubectl --kubernetes-version 1.32
+        pyetcd tools install raft-extension
         """,
         allow_abbrev=True,
     ).add_argument
-    add("programs", nargs="*", type=_program, metavar="PROGRAM", help=f"Any of {', '.join(PACKAGES)} (default: all).")
+    add(
+        "programs",
+        nargs="*",
+        type=_program,
+        metavar="PROGRAM",
+        help=f"Any of {', '.join(PACKAGES)} (default: all of these), or {RAFT_EXTENSION}.",
+    )
     add(
         "--kubernetes-version",
         type=_version,
@@ -99,8 +121,8 @@ def build_parser() -> CommandParser:
 
 
 def _program(name: str) -> str:
-    if name not in PACKAGES:
-        raise argparse.ArgumentTypeError(f"cannot install {name!r}. Choose from {', '.join(PACKAGES)}")
+    if name not in (choices := [*PACKAGES, RAFT_EXTENSION]):
+        raise argparse.ArgumentTypeError(f"cannot install {name!r}. Choose from {', '.join(choices)}")
     return name
 
 

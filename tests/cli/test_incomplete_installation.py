@@ -54,14 +54,25 @@ def test_version_reports_a_missing_raft_extension_with_the_build_command(tmp_pat
     [
         ({"url": "file:///a%20b"}, "'/a b'"),
         ({"url": "file:///a", "vcs_info": {"vcs": "git", "commit_id": "abc"}}, "git+file:///a@abc"),
-        ({"url": "file:///a.whl"}, "PATH_OF_A_PYETCD_CLONE"),
+        ({"url": "file:///a.whl"}, "/a.whl"),
+        ({}, "PATH_OF_A_PYETCD_CLONE"),
     ],
 )
-def test_rebuild_command_uses_the_original_installer_and_source(installer, program, origin, source, monkeypatch):
-    monkeypatch.setattr(installation, "_is_clone", lambda: False)
+def test_reinstall_command_uses_the_original_installer_and_source(installer, program, origin, source, monkeypatch):
+    monkeypatch.setattr(installation, "HAS_ROCKSDB", False)
+    monkeypatch.setattr(installation, "is_clone", lambda: False)
     monkeypatch.setattr(installation, "_metadata", {"INSTALLER": installer, "direct_url.json": json.dumps(origin)}.get)
-    advice = installation.raft_extension_advice()
-    assert "PYETCD_ENGINE=required" in advice and program in advice and advice.endswith(f"--no-cache-dir {source}`")
+    with pytest.raises(installation.RocksDBMissing) as raised:
+        installation.require_rocksdb()
+    assert f"--python 3.14 {source}`" in str(raised.value) and program in installation.install_command()
+
+
+def test_advice_for_a_missing_raft_extension_names_the_command_of_this_installation(tmp_path, monkeypatch):
+    monkeypatch.setattr(installation, "is_clone", lambda: False)
+    monkeypatch.setattr(sys, "executable", str(tmp_path / "python"))
+    assert "python -m pyetcd.cli.main tools install raft-extension`" in installation.raft_extension_advice()
+    (tmp_path / "pyetcd").touch()
+    assert f"`{tmp_path}/pyetcd tools install raft-extension`" in installation.raft_extension_advice()
 
 
 @pytest.fixture
@@ -103,4 +114,4 @@ def test_cluster_fixture_without_the_raft_extension_fails_without_a_traceback(tm
         "import sys\nsys.modules['pyetcd.consensus.raft.raftcore'] = None\ndef test_cluster(etcd_cluster): pass"
     )
     output = python(tmp_path, "-m", "pytest", "-p", "pyetcd_entry.pytest_plugin", "test_app.py").stdout
-    assert "Install Rust" in output and "bootstrap.py" not in output
+    assert "make engine" in output and "bootstrap.py" not in output

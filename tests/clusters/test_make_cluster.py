@@ -60,7 +60,7 @@ def test_make_cluster_starts_and_stops_three_members(tmp_path: Path) -> None:
     assert etcdctl(members[0].client_url, "--dial-timeout=1s", "--command-timeout=1s", "get", "key").returncode != 0
 
 
-def test_make_cluster_suggests_installing_rust_when_the_raft_extension_is_missing() -> None:
+def test_make_cluster_suggests_make_engine_when_the_raft_extension_is_missing() -> None:
     done = subprocess.run(words([], HIDE_ENGINE), cwd=ROOT, capture_output=True, text=True)
     assert done.returncode == 1
-    assert "install Rust" in done.stderr and done.stderr.count("\n") == 1
+    assert "make engine" in done.stderr and done.stderr.count("\n") == 1

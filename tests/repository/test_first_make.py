@@ -83,8 +83,19 @@ def test_make_builds_the_go_and_rust_components_only_with_supported_toolchain_ve
     )
     command = ["make", "--dry-run", "--always-make", "test"]
     output = subprocess.run(command, cwd=ROOT, env={"PATH": path}, capture_output=True, text=True, check=True).stdout
-    assert ("peers/build.sh" in output, "tools/build_extension.sh" in output) == (builds, builds)
+    assert ("peers/build.sh" in output, "raft_extension --no-download" in output) == (builds, builds)
     assert ("Without Go" in output, "Without Rust" in output) == (not builds, not builds)
+
+
+@pytest.mark.skipif(not shutil.which("make"), reason="make is not installed")
+@pytest.mark.parametrize("cargo", ["exit 127", "echo cargo 1.95.0"])
+@pytest.mark.parametrize("target", ["cluster", "engine", "serve", "test", "quick"])
+def test_only_make_cluster_and_make_engine_can_download_rust(target, cargo, tmp_path):
+    path = write_programs(tmp_path, {"cargo": cargo}) + os.pathsep + os.environ["PATH"]
+    command = ["make", "--dry-run", "--always-make", target]
+    output = subprocess.run(command, cwd=ROOT, env={"PATH": path}, capture_output=True, text=True, check=True).stdout
+    builds = [line for line in output.splitlines() if "pyetcd.cli.raft_extension" in line]
+    assert any("--no-download" not in line for line in builds) == (target in ("cluster", "engine"))
 
 
 def test_ctrl_c_during_the_first_mypyc_build_exits_without_a_traceback(

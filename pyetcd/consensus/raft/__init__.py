@@ -1,7 +1,7 @@
 """Raft's record types and their encoding, the ``Ready`` work batch, and the engine for a single-node cluster.
 
-The engine for multi-node clusters is :mod:`pyetcd.consensus.raft.cluster_engine`. It is available only if Rust was
-present when pyetcd was installed.
+The engine for multi-node clusters is :mod:`pyetcd.consensus.raft.cluster_engine`. It is available only if the Raft
+extension has been built.
 
 This package uses no clock, disk, network or thread. An engine receives events such as a proposal, a completed write or
 a tick. It returns :class:`~pyetcd.consensus.raft.ready.Ready` values that specify what to write, apply and send, and in

@@ -1,4 +1,4 @@
-"""The Raft extension for multi-node clusters. It is built from raftcore/ if Rust is present during installation.
+"""The Raft extension for multi-node clusters. It is built from raftcore/, during or after the installation.
 
 ValueError means that a call was rejected and had no effect. RuntimeError means that Raft has stopped, and the process
 must exit.
