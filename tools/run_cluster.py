@@ -14,7 +14,7 @@ import sys
 import threading
 import time
 from collections.abc import Sequence
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 from importlib.util import find_spec
 from typing import NamedTuple
 from urllib.request import Request, urlopen
@@ -77,7 +77,12 @@ class ClusterRunner:
             signal.signal(number, self._stop)
         threading.Thread(target=self._print_summary, daemon=True).start()
         with ThreadPoolExecutor() as pool:
-            list(pool.map(self._run_member, self._members))
+            runs = [pool.submit(self._run_member, member) for member in self._members]
+            # If another thread receives a signal, its handler runs only when this thread wakes up.
+            while wait(runs, POLL_SECONDS).not_done:
+                pass
+            for each in runs:
+                each.result()
         return 0 if self._is_stopping else 1
 
     def _stop(self, *_: object) -> None:

@@ -60,6 +60,16 @@ def test_make_cluster_starts_and_stops_three_members(tmp_path: Path) -> None:
     assert etcdctl(members[0].client_url, "--dial-timeout=1s", "--command-timeout=1s", "get", "key").returncode != 0
 
 
+@pytest.mark.all
+def test_signal_that_another_thread_receives_stops_the_cluster(tmp_path):
+    """The kernel can choose any thread, for example if two signals arrive together."""
+    # The summary's thread prints its first line while the main thread waits for the members.
+    send = "lambda line: 'is ready' in line and signal.pthread_kill(threading.get_ident(), signal.SIGTERM)"
+    before = f"import signal, threading, tools.run_cluster; tools.run_cluster.print_line = {send}"
+    environment = {**os.environ, "PYTHONPATH": str(ROOT)}
+    assert subprocess.run(words(new_members(), before), cwd=tmp_path, env=environment).returncode == 0
+
+
 def test_make_cluster_suggests_make_engine_when_the_raft_extension_is_missing() -> None:
     done = subprocess.run(words([], HIDE_ENGINE), cwd=ROOT, capture_output=True, text=True)
     assert done.returncode == 1
