@@ -45,6 +45,15 @@ def test_version_in_a_git_checkout_shows_the_commit_and_marks_uncommitted_change
     assert find_commit(root) == f"{commit}-dirty"
 
 
+def test_finding_the_commit_does_not_rewrite_the_git_index(clone):
+    """After `sudo pip install .`, the new index would belong to root."""
+    root, commit = clone
+    for path in root.iterdir():
+        os.utime(path, (1, 1))
+    index = (root / ".git/index").read_bytes()
+    assert find_commit(root) == commit and (root / ".git/index").read_bytes() == index
+
+
 def test_commit_of_an_enclosing_git_repository_is_not_reported_as_the_pyetcd_commit(clone: tuple[Path, str]) -> None:
     packages = clone[0] / "site-packages"
     (packages / COMMIT_FILE).parent.mkdir(parents=True)

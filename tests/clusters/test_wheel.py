@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import shutil
 import subprocess
 import sys
@@ -12,29 +13,44 @@ import pytest
 from tests import doc_pages
 from tests.clusters.cluster import Cluster, eventually
 from tests.clusters.python_versions import PYTHONS
+from tests.distributions import archive_and_wheel
+from tests.upstream_tools import skip_or_fail
 from tools.wheel import build
 
 pytestmark = pytest.mark.all  # builds the Raft extension again, and other tests cover the same behavior
 
 PAGE = Path(__file__).parents[2] / "docs" / "guides/testing/pytest.md"
+DOWNLOADED_RUST = "downloaded Rust"
 
 
 @pytest.fixture(scope="module")
 def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    if not shutil.which("cargo"):
+        skip_or_fail("a wheel with the Raft extension needs Rust: install Rust 1.85 or later")
     return build(tmp_path_factory.mktemp("dist"), engine="required")[1]
 
 
 @pytest.fixture(
-    scope="module", params=[*(pytest.param(each, marks=pytest.mark.release) for each in PYTHONS[:-1]), PYTHONS[-1]]
+    scope="module",
+    params=[*(pytest.param(each, marks=pytest.mark.release) for each in (DOWNLOADED_RUST, *PYTHONS[:-1])), PYTHONS[-1]],
 )
-def python(request: pytest.FixtureRequest, wheel: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
+def python(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Return the interpreter of a virtual environment that has only the wheel and pytest installed."""
     place = tmp_path_factory.mktemp("environment")
-    subprocess.run([interpreter(request.param), "-m", "venv", "--without-pip", str(place)], check=True)
+    if request.param == DOWNLOADED_RUST:
+        install(sys.executable, archive_and_wheel(tmp_path_factory)[1], place)
+        without_compilers = os.environ | {"PATH": str(place / "bin"), "CARGO_HOME": str(place / "missing")}
+        subprocess.run(["pyetcd", "tools", "install", "raft-extension"], env=without_compilers, check=True)
+    else:
+        install(interpreter(request.param), request.getfixturevalue("wheel"), place)
+    return place / "bin" / "python"
+
+
+def install(python, wheel, place):
+    subprocess.run([python, "-m", "venv", "--without-pip", str(place)], check=True)
     pip = [sys.executable, "-m", "pip", "--disable-pip-version-check", "--python", str(place)]
     # Skip bytecode compilation, because the members do not import most of the modules.
     subprocess.run([*pip, "install", "--quiet", "--no-compile", str(wheel), "pytest"], check=True)
-    return place / "bin" / "python"
 
 
 def interpreter(version: str) -> str:

@@ -155,6 +155,14 @@ def test_docker_build_context_has_every_required_file(context, wheel):
 
 
 @pytest.mark.all
+def test_building_a_wheel_adds_no_file_to_the_source_directory(context, wheel):
+    """After `sudo pip install .`, such a file would belong to root."""
+    assert wheel.exists() and {path.name for path in context.iterdir()} <= {
+        line[1:].partition("/")[0] for line in (ROOT / ".dockerignore").read_text().splitlines() if line[:1] == "!"
+    }
+
+
+@pytest.mark.all
 def test_editable_installation_includes_the_twistd_plugin_file_and_the_proxy_script(context, tmp_path):
     source = shutil.copytree(context, tmp_path / "source")
     script = "from setuptools import build_meta; build_meta.build_editable('..')"

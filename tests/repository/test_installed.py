@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tools.wheel import build
+from tests.distributions import archive_and_wheel
 
 ROOT = Path(__file__).resolve().parents[2]
 
@@ -17,7 +17,7 @@ ROOT = Path(__file__).resolve().parents[2]
 @pytest.fixture(scope="module")
 def sources(tmp_path_factory: pytest.TempPathFactory) -> dict[str, str]:
     """Return pip's argument for each kind of installation. The wheel is built from the source archive."""
-    archive, wheel = build(tmp_path_factory.mktemp("dist"))
+    archive, wheel = archive_and_wheel(tmp_path_factory)
     return {"wheel": str(wheel), "archive": str(archive), "git": f"git+file://{ROOT}"}
 
 

@@ -14,8 +14,8 @@ import pytest
 import setuptools
 from packaging.tags import sys_tags
 
+from tests.distributions import archive_and_wheel
 from tests.unpacking import unpack
-from tools.wheel import build
 
 pytestmark = pytest.mark.all
 
@@ -41,7 +41,7 @@ def on_disk(pattern: str) -> set[str]:
 
 @pytest.fixture(scope="session")
 def built(tmp_path_factory: pytest.TempPathFactory) -> tuple[Path, Path]:
-    return build(tmp_path_factory.mktemp("dist"))
+    return archive_and_wheel(tmp_path_factory)
 
 
 @pytest.fixture(scope="session")
