@@ -36,6 +36,7 @@ RECORDED_COMMITS = (
     "ec1356d",
     "cacbc3b",
     "27b3ca18",
+    "5e5096b1",
 )
 """The commits that users could have installed, and the commits between major changes."""
 MULTI_NODE_COMMITS = RECORDED_COMMITS[RECORDED_COMMITS.index("4289078") :]
