@@ -16,7 +16,7 @@
 #+  Before a release:
 #+  make release-check       Run the checks that CI leaves out, and print a table of the results (several hours).
 #+                             Example: STAGES="duel upstream" SEED=7
-#+  make test-release        Run the tests with the seeds and version combinations that CI leaves out.
+#+  make test-release        Run the variants of the tests that CI leaves out, such as further seeds and versions.
 #+  make test-compiled       Run the tests of `make test` with the mypyc build as the server.
 #+  Building:
 #+  make peers               Build etcd, etcdctl and other reference binaries into .peers/bin. Requires Go.
@@ -191,10 +191,10 @@ oldest: $(VENV)/.installed $(ENGINE)
 
 # The client's behavior on a Python version does not depend on the server, so one server is enough for CI.
 NEWEST_TESTS ?= not [etcd] and not [etcd- and not [grpc-proxy
+NEWEST_PYTHONS := 3.14 3.15
 .PHONY: newest
 newest: $(VENV)/.installed $(ENGINE) peers-if-go
-	sh tools/check_python_version.sh 3.14 -k '$(NEWEST_TESTS)' $(PYTEST)
-	sh tools/check_python_version.sh 3.15 -k '$(NEWEST_TESTS)' $(PYTEST)
+	for version in $(NEWEST_PYTHONS); do sh tools/check_python_version.sh $$version -k '$(NEWEST_TESTS)' $(PYTEST) || exit; done
 
 .PHONY: docs
 docs: $(VENV)/.installed-docs

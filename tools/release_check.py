@@ -43,6 +43,7 @@ STAGES = {
     "robustness": Stage(),
     "test-compiled": Stage(programs=("micromamba",)),
     "test-release": Stage(programs=("micromamba",)),
+    "oldest": Stage(),
     "newest": Stage("NEWEST_TESTS=", ("micromamba",)),
     "histories": Stage(),
     "simulate": Stage("SIMULATE=--first {seed}00000 --cpu-seconds 600 --worlds swarm voters"),
