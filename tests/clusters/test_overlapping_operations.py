@@ -20,7 +20,7 @@ from tests.state.mvcc.encoding import encode_kv
 from tests.state.mvcc.helpers import SlowHash
 
 pytestmark = pytest.mark.all
-SEEDS = [1, 2, *(pytest.param(seed, marks=pytest.mark.release) for seed in range(3, 9))]
+SEEDS = [1, *(pytest.param(seed, marks=pytest.mark.release) for seed in range(2, 9))]
 EVERYTHING = {"key": b"\0", "range_end": b"\0"}
 
 

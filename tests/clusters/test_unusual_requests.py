@@ -7,12 +7,13 @@ import pytest
 
 from tests.clusters.cluster import Cluster, eventually
 from tests.pb.unusual_encodings import large_requests, unusual_requests
+from tests.variants import further
 
 
 @pytest.mark.all
-@pytest.mark.parametrize("kinds", ["ppp", "opp", "6pp"])
-def test_members_agree_and_restart_after_requests_at_every_limit(kinds, tmp_path):
-    requests = unusual_requests() | (large_requests() if kinds == "ppp" else {})
+@pytest.mark.parametrize(("kinds", "is_large"), [further("ppp", True), ("opp", False), further("6pp", False)])
+def test_members_agree_and_restart_after_requests_at_every_limit(kinds, is_large, tmp_path):
+    requests = unusual_requests() | (large_requests() if is_large else {})
     with Cluster(kinds, tmp_path, ["--max-txn-ops=3000"]) as cluster:
         for name in "ab":
             with grpc.insecure_channel(cluster.members[name].endpoint) as channel:

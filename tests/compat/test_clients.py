@@ -12,7 +12,10 @@ from pyetcd.compat.runner import Commands, run_client
 from tests.servers import command_under_test
 from tests.upstream_tools import are_tools_required, require_tool
 
-CLIENTS = [pytest.param(client, id=client.name) for client in select([], fast=True)]
+CLIENTS = [
+    pytest.param(client, id=client.name, marks=() if client.name == "python_etcd3" else pytest.mark.release)
+    for client in select([], fast=True)
+]
 
 
 @pytest.mark.all

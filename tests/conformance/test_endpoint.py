@@ -20,6 +20,7 @@ from pyetcd.launch.etcd_process import LOCALHOST, EtcdProcess
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.conformance.server_commands import pyetcd_command
 from tests.servers import command_under_test
+from tests.variants import further
 
 pytestmark = pytest.mark.all
 
@@ -54,7 +55,7 @@ def is_auth_enabled(server: EtcdProcess) -> bool:
         return call_rpc(channel, "Auth/AuthStatus", rpc.AuthStatusRequest(), rpc.AuthStatusResponse).enabled
 
 
-@pytest.mark.parametrize("one_in", [10, pytest.param(1, marks=pytest.mark.all)])
+@pytest.mark.parametrize("one_in", [10, further(1)])
 def test_conformance_cases_pass_on_an_existing_server_without_leaving_changes_behind(
     one_in: int, server: EtcdProcess, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -15,10 +15,11 @@ from tests.conformance.recorded_cases import assert_passes_recorded_cases
 from tests.conformance.server_commands import NO_CACHE, SMALL_CACHE, pyetcd_command
 from tests.plugins.hangs import LONG_TIMEOUT
 from tests.upstream_tools import are_tools_required, has_raft_extension, require_tool
+from tests.variants import further
 
 
 @pytest.mark.timeout(LONG_TIMEOUT)  # The cases start about 100 servers, which takes minutes on a busy machine.
-@pytest.mark.parametrize("servers", ["shared", pytest.param("separate", marks=pytest.mark.all)])
+@pytest.mark.parametrize("servers", ["shared", further("separate")])
 def test_pyetcd_passes_every_recorded_case(servers: str, tmp_path: Path) -> None:
     """Multi-node cases run only if the Raft extension is built, as it is in CI."""
     alone = not has_raft_extension() and not are_tools_required()
@@ -28,7 +29,7 @@ def test_pyetcd_passes_every_recorded_case(servers: str, tmp_path: Path) -> None
 
 
 @pytest.mark.all
-@pytest.mark.parametrize("seed", [100, 101, pytest.param(102, marks=pytest.mark.release)])
+@pytest.mark.parametrize("seed", [100, further(101), further(102)])
 def test_pyetcd_and_etcd_give_the_same_responses_to_random_requests(
     seed: int, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -13,11 +13,12 @@ from tests.histories.cluster import AgedCluster, patiently
 from tests.migrate.methods.move.move_process import Move
 from tests.migrate.methods.replace.harness import Load
 from tests.migrate.workload import Client, Writer
+from tests.variants import further
 
 pytestmark = pytest.mark.all
 
 
-@pytest.mark.parametrize("seed", [1, 2, 3])
+@pytest.mark.parametrize("seed", [further(1), 2, further(3)])
 def test_every_method_keeps_a_generated_history_or_refuses_it(seed, tmp_path):
     _, outcomes = methods.migrate_history(seed, tmp_path)
     assert len(outcomes) == len(methods.METHODS) and methods.KEPT in outcomes.values()

@@ -15,6 +15,7 @@ from pyetcd.migrate.runner.control_socket import NotRunning, send_command
 from tests.migrate.migration_process import Mirror
 from tests.migrate.workload import Client, Writer, until
 from tests.servers import Server
+from tests.variants import further
 
 PATIENT: dict[str, dict[str, Any]] = {
     "cutover": {"max_pause": 60.0, "max_lag_seconds": 60.0, "max_lag": 100000},
@@ -91,8 +92,9 @@ def look(mirror: Mirror) -> dict[str, Any]:
 
 
 @pytest.mark.all
+@pytest.mark.parametrize("one_in", [3, further(1)])
 def test_cutover_either_finishes_or_is_undone_if_the_disk_fills_up_at_any_point(
-    source: Server, mirror: Mirror, disk: Disk
+    source: Server, mirror: Mirror, disk: Disk, one_in: int
 ) -> None:
     """Cutover, rollback and completion each run with a disk that is full from the first, second, ... write on."""
     both = [source.endpoint, mirror.endpoint]
@@ -106,7 +108,7 @@ def test_cutover_either_finishes_or_is_undone_if_the_disk_fills_up_at_any_point(
         if verb == "stop":
             assert attempt(mirror, "cutover") == ""
             reached = "reversing"
-        for allowed in itertools.count():
+        for allowed in itertools.count(step=one_in):
             disk.fill(allowed)
             problem = attempt(mirror, verb)
             was_refused = disk.refused.exists()

@@ -63,11 +63,11 @@ def rows() -> Iterator[list[str]]:
 def cells() -> list[Any]:
     """Return the (state, event, resulting state) cases, grouped by state so that tests can reuse a migration.
 
-    ``make test`` runs every seventh diagonal, which covers each state and each event. ``make test-all`` runs all cases.
+    CI runs every third diagonal, which covers each state and each event. The release check runs the other cases.
     """
     (_, *states), *lines = rows()
     return [
-        pytest.param(state, line[0], line[column], marks=[pytest.mark.all] if (row - column - 1) % 7 else [])
+        pytest.param(state, line[0], line[column], marks=[pytest.mark.release] if (row - column) % 3 else [])
         for column, state in enumerate(states, start=1)
         for row, line in enumerate(lines)
         if line[column] not in CANNOT
@@ -113,6 +113,8 @@ def test_transition_table_covers_all_states_and_events() -> None:
     (_, *states), *lines = rows()
     assert set(states) == set(RULES)
     assert [line[0] for line in lines] == list(EVENTS)
+    in_ci = [cell.values for cell in cells() if not cell.marks]
+    assert {state for state, _, _ in in_ci} == set(RULES) and {event for _, event, _ in in_ci} == set(EVENTS)
     assert all(len(line) == len(states) + 1 and set(line[1:]) <= {*RULES, *CANNOT} for line in lines)
 
 

@@ -5,12 +5,14 @@ import re
 import shutil
 import subprocess
 import sys
+from itertools import product
 
 import pytest
 
 from tests.plugins.file_groups import GROUPS
 from tests.plugins.selection import REPEATED_ON_WHEEL
 from tests.upstream_tools import NO_ROCKSDB, ROOT
+from tests.variants import once_each
 
 MARKED = """
 import pytest
@@ -47,7 +49,6 @@ TARGETS = [
     "check",
     "test",
     "docs",
-    "oldest",
     "newest",
     "compiled",
     "check-compiled",
@@ -76,6 +77,12 @@ def test_marks_select_the_tests_of_each_pass(tmp_path, options, expected):
     (tmp_path / "test_a.py").write_text(MARKED)
     done = run_pytest(tmp_path, "selection", "--collect-only", "-q", *options)
     assert set(re.findall(r"::test_(\S+)", done.stdout)) == expected, done.stdout + done.stderr
+
+
+def test_ci_runs_one_row_for_each_scenario_and_rotates_the_other_columns():
+    rows = once_each(product(("old", "new"), "abcd"), scenario=lambda _, phase: phase)
+    assert len(rows) == 8
+    assert [row.values for row in rows if not row.marks] == [("old", "a"), ("old", "c"), ("new", "b"), ("new", "d")]
 
 
 def test_paths_that_the_plugins_list_exist():

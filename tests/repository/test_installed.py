@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.distributions import archive_and_wheel
+from tests.variants import further
 
 ROOT = Path(__file__).resolve().parents[2]
 
@@ -38,7 +39,7 @@ def install(python: Path, *arguments: str) -> None:
 
 
 @pytest.mark.all
-@pytest.mark.parametrize("kind", ["wheel", "archive", "git"])
+@pytest.mark.parametrize("kind", ["wheel", further("archive"), further("git")])
 def test_installed_package_passes_the_smoke_test(
     kind: str, sources: dict[str, str], python: Path, tmp_path: Path
 ) -> None:

@@ -15,12 +15,20 @@ from tests.migrate.workload import Client
 from tests.unpacking import unpack
 from tests.upgrades.record_archive import ARCHIVES, STATES, key_of
 from tests.upstream_tools import require_tool
+from tests.variants import further
 
 VERSIONS = sorted(path.name.removesuffix(".tar.xz") for path in ARCHIVES.glob("*.tar.xz"))
 OLDEST = "8a20715"
+IN_CI = ("eb242a1-encrypted", "5e5096b1")
+"""The first archive in format 2, and the newest archive."""
 
 pytestmark = pytest.mark.parametrize(
-    "version", [OLDEST, *(pytest.param(each, marks=pytest.mark.all) for each in VERSIONS if each != OLDEST)]
+    "version",
+    [
+        OLDEST,
+        *(pytest.param(each, marks=pytest.mark.all) for each in IN_CI),
+        *(further(each) for each in VERSIONS if each not in (OLDEST, *IN_CI)),
+    ],
 )
 
 

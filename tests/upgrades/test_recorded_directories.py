@@ -14,8 +14,9 @@ from tests.servers import WITHOUT_ENGINE, Server, command_under_test
 from tests.unpacking import unpack
 from tests.upgrades import contents
 from tests.upgrades.record import ANSWERS, MULTI_NODE_COMMITS, RECORDED, RECORDED_COMMITS
+from tests.variants import further
 
-BETWEEN = [pytest.param(version, marks=pytest.mark.all) for version in RECORDED_COMMITS[1:-1]]
+BETWEEN = [further(version) for version in RECORDED_COMMITS[1:-1]]
 
 
 @pytest.fixture

@@ -25,9 +25,10 @@ from tests.upgrades.migration_scenarios import (
 from tests.upgrades.record_migrations import MIGRATIONS, extract
 from tests.upgrades.record_moves import MOVES, move_of
 from tests.upstream_tools import require_raft_extension
+from tests.variants import once_each
 
 pytestmark = pytest.mark.all
-VERSIONS = ["7fdb9dd", "ec1356d", "cacbc3b", "27b3ca18"]
+VERSIONS = ["7fdb9dd", "ec1356d", "cacbc3b", "27b3ca18", "5e5096b1"]
 STATES = PHASES | CRASHES
 
 
@@ -39,11 +40,7 @@ def succeeds(verb, mirror):
 
 @pytest.mark.parametrize(
     ("version", "phase"),
-    [
-        *product(["9cf9ee7"], PHASES),
-        *product(VERSIONS, CRASHES),
-        *(pytest.param(*each, marks=pytest.mark.release) for each in product(VERSIONS, PHASES)),
-    ],
+    once_each([*product(["9cf9ee7"], PHASES), *product(VERSIONS, STATES)], scenario=lambda _, phase: phase),
 )
 def test_migration_of_an_earlier_version_resumes_and_completes(version, phase, tmp_path):
     source = upstream_server(tmp_path / "source", *FAST_ELECTION)
@@ -68,8 +65,7 @@ def test_migration_of_an_earlier_version_resumes_and_completes(version, phase, t
         assert Client(server.endpoint).time_to_live(7).keys == [b"key"]
 
 
-@pytest.mark.parametrize("version", VERSIONS)
-@pytest.mark.parametrize("phase", EXPORTS)
+@pytest.mark.parametrize(("version", "phase"), once_each(product(VERSIONS, EXPORTS), scenario=lambda _, phase: phase))
 def test_export_of_an_earlier_version_resumes_and_still_owns_its_keys_and_leases(version, phase, tmp_path):
     source, target = export_servers(tmp_path)
     extract(MIGRATIONS / f"{version}.tar.xz", phase, tmp_path)
@@ -109,7 +105,7 @@ def test_rolling_replacement_continues_from_each_state_file_of_an_earlier_versio
         *(("move-routing" if each == "held" else "ec1356d-move", each) for each in MOVES),
         *(
             pytest.param(name, each, marks=() if each == "held" else pytest.mark.release)
-            for name, each in product(["cacbc3b-move", "27b3ca18-move"], MOVES)
+            for name, each in product(["cacbc3b-move", "27b3ca18-move", "5e5096b1-move"], MOVES)
         ),
     ],
 )

@@ -127,6 +127,7 @@ def test_move_to_etcd_3_7_and_back_fails_no_request_and_loses_no_informer_event(
     assert move.wait(120) == 0
 
 
+@pytest.mark.release  # CI runs this scenario with the move above.
 def test_move_to_pyetcd_and_back_fails_no_request_and_loses_no_informer_event(shell):
     plane = BusyControlPlane(shell, shell.proxy_urls[:1])
     (start,) = blocks("guides/migration/replication.md", "sh", "Keep mutual TLS")

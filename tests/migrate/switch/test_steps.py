@@ -14,15 +14,19 @@ from tests.migrate.switch.faulty_main import BEFORE_COMMIT, EXPIRING_LEASE, STEP
 from tests.migrate.switch.scene import Scene
 from tests.migrate.workload import Client
 from tests.servers import Server, command_under_test
+from tests.variants import once_each
 
 pytestmark = pytest.mark.all
 METHODS = ("mirror", "move")
 SWITCHES = (("etcd", "cutover"), ("etcd", "rollback"), ("kine", "cutover"))
-TABLE = [
-    (method, kind, direction, step, fault)
-    for method, (kind, direction), step, fault in product(METHODS, SWITCHES, STEPS, ("fail", "kill"))
-    if (kind, step) != ("kine", "reverse")
-]
+TABLE = once_each(
+    (
+        (method, kind, direction, step, fault)
+        for method, (kind, direction), step, fault in product(METHODS, SWITCHES, STEPS, ("fail", "kill"))
+        if (kind, step) != ("kine", "reverse")
+    ),
+    scenario=lambda method, kind, direction, step, fault: (direction, step, fault),
+)
 
 
 @pytest.fixture(scope="module")
@@ -99,7 +103,7 @@ def test_expiry_after_the_drain_is_replicated_but_a_put_undoes_the_switch(ready_
     assert b"/leak" in keys and b"/expires" not in keys
 
 
-@pytest.mark.parametrize(("method", "kind"), list(product(METHODS, ("etcd", "kine"))))
+@pytest.mark.parametrize(("method", "kind"), once_each(product(METHODS, ("etcd", "kine")), lambda _, kind: kind))
 def test_switch_succeeds_at_the_first_attempt_while_keys_expire(tmp_path, method, kind):
     with Scene(tmp_path, method, kind) as scene:
         scene.start()

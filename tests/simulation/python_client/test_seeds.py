@@ -6,6 +6,7 @@ from tests.simulation.clock import Violation
 from tests.simulation.python_client.planted_bugs import BUGS
 from tests.simulation.python_client.world import run_seed
 from tests.upstream_tools import require_raft_extension
+from tests.variants import further
 
 LONG = pytest.mark.all
 MAX_SEEDS = 300
@@ -23,7 +24,7 @@ def find_violation(seed, members):
 
 @pytest.mark.parametrize(
     ("members", "seeds"),
-    [(1, range(1, 4)), pytest.param(1, range(4, 21), marks=LONG), pytest.param(3, range(1, 11), marks=LONG)],
+    [(1, range(1, 4)), further(1, range(4, 21)), pytest.param(3, range(1, 11), marks=LONG)],
     ids=str,
 )
 def test_programs_of_the_guides_survive_random_outages(members, seeds):

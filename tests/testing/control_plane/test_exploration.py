@@ -17,6 +17,7 @@ from pyetcd.testing.kubernetes.exploration.run import Run
 from pyetcd.testing.kubernetes.exploration.watch_stream import WatchStream
 from tests.testing.control_plane.planes import assets
 from tests.testing.control_plane.suite_runner import SUITES, guide_files, run_pytest
+from tests.variants import further
 
 EXPECTED = {
     "correct": (False, "variants: 2 passed", "clean runs: configmaps/default/a-* metadata.labels.random"),
@@ -57,12 +58,11 @@ def test_exploration_finds_the_bug_of_the_guide_operator(tmp_path):
 
 
 @pytest.mark.all
-def test_fixed_operator_of_the_guide_raises_no_alarm(tmp_path):
+@pytest.mark.parametrize("option", ["--explore-variant=crash:create:*", further("--explore-faults")])
+def test_fixed_operator_of_the_guide_raises_no_alarm(option, tmp_path):
     for name, text in guide_files("kubernetes-operators.md"):
         (tmp_path / name).write_text(text)
-    output = run_pytest(
-        tmp_path, "test_greetings.py::test_greeting_gets_one_config_map", "--explore-faults", **assets()
-    )
+    output = run_pytest(tmp_path, "test_greetings.py::test_greeting_gets_one_config_map", option, **assets())
     assert output.splitlines()[-1].startswith("1 passed") and "hello#1 passed" in output, output
 
 

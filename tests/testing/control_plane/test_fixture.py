@@ -12,6 +12,7 @@ from tests.testing.control_plane.planes import CRD_FILE, assets
 from tests.testing.control_plane.suite_runner import PYTEST, guide_files, run_pytest
 from tests.testing.control_process import ControlProcess
 from tests.upstream_tools import ROOT
+from tests.variants import further
 
 SUITE = """
 import os, time, pytest
@@ -48,7 +49,7 @@ def assert_identical_tests_pass(folder, count, manager, workers):
 
 
 @pytest.mark.all
-@pytest.mark.parametrize(("manager", "workers"), [(False, 2), (True, 0)])
+@pytest.mark.parametrize(("manager", "workers"), [(False, 2), further(True, 0)])
 def test_six_tests_that_create_the_same_objects_pass_in_random_order(tmp_path, manager, workers):
     assert_identical_tests_pass(tmp_path, 6, manager, workers)
 
