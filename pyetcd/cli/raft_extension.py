@@ -29,6 +29,7 @@ from pyetcd.launch.temporary_process import start_process
 PACKAGE = ROOT / "pyetcd" / "consensus" / "raft"
 EXTENSION = PACKAGE / "raftcore.abi3.so"
 SOURCE = ROOT / "raftcore" if is_clone() else PACKAGE / "raftcore-source"
+CLONE_SOURCES = ("Cargo.*", "src/*.rs", "*/Cargo.toml", "*/src/*.rs")
 SCRATCH_PARENT = ROOT / "build" if is_clone() else PACKAGE
 """Unlike /tmp, this directory is on the extension's file system, where programs can run."""
 SCRATCH_PREFIX = ".raft-build-"
@@ -40,8 +41,8 @@ except ImportError as error:
     sys.exit(str(error))
 """
 ADVICE = (
-    "Check the network and the disk space, and run the command again. To build with your own toolchain, install "
-    f"Rust {OLDEST_RUST} or later from https://rustup.rs, and a C compiler such as gcc"
+    "Check the disk space and the connection to crates.io, and run the command again. If the download of Rust or its "
+    f"compiler failed, install Rust {OLDEST_RUST} or later from https://rustup.rs, and a C compiler such as gcc"
 )
 
 
@@ -52,7 +53,7 @@ def install_raft_extension(channel: str = "conda-forge", can_download: bool = Tr
             signal.signal(number, signal.default_int_handler)
     try:
         with _locked():
-            # In a clone, the source can change without a new version number, so cargo decides what is outdated.
+            # In a clone with Rust, cargo decides what is outdated.
             is_built = (is_clone() or not _is_current()) and _build(channel, can_download)
     except KeyboardInterrupt:
         _report("The build of the Raft extension was interrupted. Run the command again")
@@ -67,7 +68,7 @@ def install_raft_extension(channel: str = "conda-forge", can_download: bool = Tr
 
 
 def _build(channel: str, can_download: bool) -> bool:
-    """Return False if a build would need a download, although the installed extension has the required version."""
+    """Return False if a build would need a download, although the installed extension is up to date."""
     with _scratch_directory() as scratch:
         (work := scratch / "work").mkdir()
         variables: dict[str, str] = {}
@@ -117,7 +118,9 @@ def _is_current() -> bool:
         check_extension()
     except ImportError:
         return False
-    return True
+    # In a clone, the source can change without a new version number.
+    sources = (path for pattern in CLONE_SOURCES if is_clone() for path in SOURCE.glob(pattern))
+    return all(path.stat().st_mtime <= EXTENSION.stat().st_mtime for path in sources)
 
 
 @contextmanager

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import signal
 import sys
 from collections.abc import Callable
 from importlib.util import find_spec
@@ -26,7 +27,7 @@ def download_package(spec: str, prefix: Path, channel: str, scratch: Path, run: 
     The caller must delete ``scratch``. ``run`` takes the name of a step and its command, and raises StepError if the
     command fails.
     """
-    run("py-rattler", _python_with_rattler(scratch, run), __file__, spec, str(prefix), channel, str(scratch))
+    run("the download", _python_with_rattler(scratch, run), __file__, spec, str(prefix), channel, str(scratch))
 
 
 def system_ca_file() -> str | None:
@@ -57,6 +58,8 @@ async def _install(spec: str, prefix: str, channel: str, scratch: str) -> None:
 
 
 def _install_in_child_process(*arguments: str) -> None:
+    if signal.getsignal(signal.SIGINT) != signal.SIG_IGN:
+        signal.signal(signal.SIGINT, signal.SIG_DFL)  # The parent reports Ctrl-C, and cleans up.
     try:
         asyncio.run(_install(*arguments))
     except Exception as error:  # py-rattler's exceptions have no common base class.

@@ -41,6 +41,9 @@ def download_rust(scratch: Path, channel: str, run: Callable[..., None]) -> dict
     variables["RUSTC"] = str(programs / "rustc")
     if linker := next(programs.glob("*-conda-linux-gnu-gcc"), None):
         variables[f"CARGO_TARGET_{host[1].upper().replace('-', '_')}_LINKER"] = str(linker)
+        # conda's settings add an unquoted library path, which fails with a space and would outlive the toolchain.
+        for settings in programs.parent.glob("lib/gcc/*/*/specs"):
+            settings.unlink()
     # An existing directory can have the user's mirror of the crates.
     if not os.path.isdir(os.environ.get("CARGO_HOME") or os.path.expanduser("~/.cargo")):
         variables["CARGO_HOME"] = str(scratch / "cargo")

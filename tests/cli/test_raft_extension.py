@@ -1,8 +1,10 @@
 """``pyetcd tools install raft-extension`` in a copy of the package, with shell scripts in place of Rust."""
 
 import json
+import os
 import shutil
 import signal
+import socket
 import subprocess
 import sys
 
@@ -43,8 +45,8 @@ class Installation:
         (self.directory / "bin/cargo").write_text(f"#!/bin/sh\n{script}\n")
         (self.directory / "bin/cargo").chmod(0o755)
 
-    def start(self):
-        channel = f"--channel={(self.directory / 'channel').as_uri()}"
+    def start(self, url=""):
+        channel = f"--channel={url or (self.directory / 'channel').as_uri()}"
         return subprocess.Popen(
             [sys.executable, "-m", "pyetcd.cli.main", "tools", "install", "raft-extension", channel],
             cwd=self.package.parents[2],
@@ -53,6 +55,7 @@ class Installation:
             stderr=subprocess.STDOUT,
             text=True,
             umask=0o077,
+            process_group=0,
         )
 
     def run(self):
@@ -121,6 +124,22 @@ def test_signal_during_the_build_ends_the_compiler_and_removes_the_toolchain(num
     status, output = finish(process)  # The compiler inherits the pipe, so this also waits for its end.
     assert status == (-number if number == signal.SIGKILL else 130) and "Traceback" not in output
     eventually(lambda: installation.files() == installation.original_files)
+
+
+def test_ctrl_c_during_the_download_prints_no_traceback(installation):
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        process = installation.start(f"http://127.0.0.1:{silent.getsockname()[1]}/channel")
+        with silent.accept()[0]:
+            os.killpg(process.pid, signal.SIGINT)
+            status, output = finish(process)
+    assert status == 130 and "Traceback" not in output and installation.files() == installation.original_files, output
+
+
+def test_clone_without_rust_downloads_it_again_only_after_the_source_has_changed(installation):
+    source = (installation.package / "raftcore-source").rename(installation.package.parents[2] / "raftcore")
+    assert ["Downloading" in installation.run()[1] for _ in range(2)] == [True, False]
+    os.utime(source / "src/lib.rs", (0, (installation.package / EXTENSION.name).stat().st_mtime + 1))
+    assert "Downloading" in installation.run()[1]
 
 
 def test_oldest_rust_is_the_version_that_the_crate_and_the_makefile_require():

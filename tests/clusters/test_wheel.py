@@ -36,7 +36,7 @@ def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
 )
 def python(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Return the interpreter of a virtual environment that has only the wheel and pytest installed."""
-    place = tmp_path_factory.mktemp("environment")
+    place = tmp_path_factory.mktemp("my environment" if request.param == DOWNLOADED_RUST else "environment")
     if request.param == DOWNLOADED_RUST:
         install(sys.executable, archive_and_wheel(tmp_path_factory)[1], place)
         without_compilers = os.environ | {"PATH": str(place / "bin"), "CARGO_HOME": str(place / "missing")}
