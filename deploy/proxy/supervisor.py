@@ -1,0 +1,213 @@
+"""Start, drain and stop HAProxy to hold and route the clients."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import re
+import secrets
+import signal
+import socket
+import subprocess
+import threading
+import time
+from contextlib import suppress
+from pathlib import Path
+
+from .addresses import Address, parse_address, parse_members, split_urls
+from .certificates import RevocationList, convert_authorities
+from .configuration import configuration
+from .directory import CONFIGURATION, JSON_CLIENTS, LAST_ROUTE, save_route
+from .health import PROBE_SECONDS, HealthMonitor
+from .member_check import check_members
+from .messages import ProxyError, log
+from .runtime_api import POLL_SECONDS, ask_haproxy, connect_to_haproxy, record_json_clients, server_states
+
+HELD, CHECK, STREAMS, OK = "held", "check", "streams", "ok"
+NEWEST_TESTED_HAPROXY, HAPROXY_THAT_CANCELS_WATCHES = (3, 0), (3, 4)
+
+
+def warn_about_version(program: str) -> None:
+    output = subprocess.run([program, "-v"], capture_output=True, text=True, check=False).stdout
+    found = re.search(r"version ((\d+)\.(\d+)\S*)", output)
+    if found and (version := (int(found[2]), int(found[3]))) > NEWEST_TESTED_HAPROXY:
+        problem = "ends" if version == HAPROXY_THAT_CANCELS_WATCHES else "is untested, and may end"
+        log(
+            f"Warning: HAProxy {found[1]} {problem} the watches of Go clients permanently when a member stops. "
+            f"Pass --tcp, or install HAProxy 2.6 to {'.'.join(map(str, NEWEST_TESTED_HAPROXY))}."
+        )
+
+
+class Supervisor:
+    """Runs at most one HAProxy process on the listening socket.
+
+    Other threads may call only ``check``, ``count_streams``, ``warn_about_members`` and ``expire_ticket``.
+    """
+
+    def __init__(self, options: argparse.Namespace, program: str, listener: socket.socket) -> None:
+        self._options, self._program, self._listener = options, program, listener
+        self._process: subprocess.Popen[bytes] | None = None
+        self._members: list[Address] = []
+        self._route = Path(LAST_ROUTE).read_text().strip() if Path(LAST_ROUTE).exists() else ""
+        self._is_held = False
+        self._has_failed_check: dict[Address, bool] = {}
+        self._excluded: list[int] = []  # HAProxy starts without the members at these positions.
+        self._revocations = RevocationList(options.client_crl_file) if options.client_crl_file else None
+        self._route_ended = threading.Event()
+        self.expire_ticket()
+
+    def expire_ticket(self) -> None:
+        self._ticket = secrets.token_hex(8)
+
+    def check(self, urls: str) -> str:
+        """Return the proxy's state as JSON, and whether it can use these members and those of its route."""
+        ticket, route, process = self._ticket, split_urls(self._route), self._process
+        is_serving = process is not None and process.poll() is None
+        state = {"route": route, "held": self._is_held, "serving": is_serving, "tcp": self._options.tcp}
+        checked = check_members(self._options, self._program, split_urls(urls) + route)
+        results = {url: {"problem": each.problem, "member_id": each.member_id} for url, each in checked.items()}
+        for url, each in checked.items():
+            with suppress(ProxyError):
+                self._has_failed_check[parse_address(url)] = bool(each.problem)
+        with suppress(OSError), socket.socket(socket.AF_UNIX) as connection:
+            connect_to_haproxy(connection, PROBE_SECONDS)
+            record_json_clients(connection)
+        state["json_clients"] = Path(JSON_CLIENTS).exists()
+        state["json_problems"] = {url: each.json_problem for url, each in checked.items() if each.json_problem}
+        with suppress(OSError):  # The running HAProxy can have older TLS files and addresses than a new one.
+            members, servers = self._members, server_states(timeout=0.5)
+            unused = [member for n, member in enumerate(members) if n in servers and not servers[n][1]]
+            for url, result in results.items():
+                if not result["problem"] and parse_address(url) in unused and ticket == self._ticket:
+                    result["problem"] = (
+                        "the member responds, but is marked as down; wait until it has rejoined its cluster, "
+                        "or restart the proxy if a TLS file or an IP address has changed"
+                    )
+        return json.dumps({**state, "ticket": ticket, "members": results})
+
+    def count_streams(self) -> str:
+        """Return the number of endless calls, or "unknown". Unlike ``check``, this waits for no member."""
+        if not self._options.tcp:
+            with suppress(OSError), socket.socket(socket.AF_UNIX) as connection:
+                connect_to_haproxy(connection, PROBE_SECONDS)
+                return str(ask_haproxy(connection, "show sess").count(b"_streams "))
+        return "unknown"
+
+    def warn_about_members(self) -> None:
+        for url, result in check_members(self._options, self._program, split_urls(self._route)).items():
+            if result.problem:
+                log(f"Warning: The proxy cannot use {url}: {result.problem}.")
+            elif result.json_problem:
+                log(f"Warning: {url} accepts gRPC calls, but rejects JSON calls: {result.json_problem}.")
+
+    def maintain(self) -> None:
+        """Restart a crashed HAProxy, save its record of JSON calls, and give it a changed revocation list."""
+        with suppress(ProxyError, OSError), socket.socket(socket.AF_UNIX) as connection:  # The next call tries again.
+            if self.has_crashed():
+                self.start()
+            connect_to_haproxy(connection, PROBE_SECONDS)
+            record_json_clients(connection)
+            if self._revocations:
+                self._revocations.reload(connection)
+
+    def execute(self, request: str, *, is_startup: bool = False) -> None:
+        """Hold the clients if the request is HELD with an optional ticket, and otherwise route them to its URLs."""
+        verb, _, ticket = request.partition(" ")
+        if verb == HELD:
+            self._require_valid(ticket)
+            save_route(HELD)
+            self._is_held = True
+            self.drain(ticket)
+            self._require_valid(ticket)
+        else:
+            self._route_to(request)
+        if is_startup:  # The warnings come first, unless a member is silent or held clients are waiting for a route.
+            checker = threading.Thread(target=self.warn_about_members, daemon=True)
+            checker.start()
+            checker.join(0 if self._is_held else PROBE_SECONDS)
+        log("The clients are held." if verb == HELD else f"The clients are routed to {request}.")
+
+    def _require_valid(self, ticket: str) -> None:
+        if ticket and ticket != self._ticket:
+            raise ProxyError(f"the proxy was routed or restarted after it issued ticket {ticket}; repeat the command")
+
+    def _route_to(self, urls: str) -> None:
+        if (members := parse_members(urls)) != self._members or not self._process or self.has_crashed():
+            failed = [n for n, member in enumerate(members) if self._has_failed_check.get(member)]
+            excluded = failed if len(failed) < len(members) else []
+            self._write_configuration(members, excluded)
+            if self._process:  # A mistake must not end a route that works.
+                self._check_configuration()
+                self.drain()
+            if urls != self._route:
+                save_route(urls, LAST_ROUTE)
+            save_route(urls)
+            self._members, self._excluded, self._route, self._is_held = members, excluded, urls, False
+            self.start()
+        self._route = urls
+        self.expire_ticket()  # A check may have seen the former route since the request arrived.
+
+    def has_crashed(self) -> bool:
+        return self._process is not None and self._process.poll() is not None
+
+    def _write_configuration(self, members: list[Address], excluded: list[int]) -> None:
+        Path(CONFIGURATION).write_text(configuration(self._options, self._listener.fileno(), members, excluded))
+
+    def _check_configuration(self) -> None:
+        convert_authorities()
+        command = [self._program, "-c", "-f", CONFIGURATION]
+        done = subprocess.run(command, pass_fds=[self._listener.fileno()], capture_output=True, text=True, check=False)
+        if done.returncode:
+            self._write_configuration(self._members, self._excluded)
+            raise ProxyError(f"HAProxy rejected the route; check the addresses and certificates:\n{done.stderr}")
+
+    def start(self) -> None:
+        self._route_ended.set()
+        self._route_ended = threading.Event()
+        convert_authorities()
+        if self._revocations:
+            self._revocations.reload()
+        command = [self._program, "-db", "-f", CONFIGURATION]
+        self._process = subprocess.Popen(command, stdin=subprocess.DEVNULL, pass_fds=[self._listener.fileno()])
+        while self._process.poll() is None:
+            with suppress(ConnectionError, FileNotFoundError), socket.socket(socket.AF_UNIX) as connection:
+                connect_to_haproxy(connection)
+                # A new HAProxy would drop a member after one slow check instead of three, and its first checks
+                # compete with the TLS handshakes of all released clients.
+                for n in set(range(len(self._members))).difference(self._excluded):
+                    ask_haproxy(connection, f"set server {'tcp' if self._options.tcp else 'json_calls'}/m{n} health up")
+                if len(self._members) > 1:
+                    HealthMonitor(self._options, self._members, self._route_ended, self._excluded).start()
+                return
+            time.sleep(POLL_SECONDS)
+        raise ProxyError(f"HAProxy exited with status {self._process.returncode}; see the output of the 'run' command")
+
+    def drain(self, ticket: str = "") -> None:
+        """Tell the clients to reconnect, wait for the running calls, and then close the remaining streams."""
+        self._route_ended.set()
+        if self._process and not self._options.tcp:
+            with suppress(OSError), socket.socket(socket.AF_UNIX) as connection:
+                connect_to_haproxy(connection)  # A stopping process accepts no new connection.
+                record_json_clients(connection)  # A stopping process empties its tables.
+                self._process.send_signal(signal.SIGUSR1)
+                busy_at = time.monotonic()
+                deadline, reason = busy_at + self._options.drain_timeout, "--drain-timeout has passed"
+                while True:
+                    time.sleep(4 * POLL_SECONDS)
+                    record_json_clients(connection)
+                    if calls := ask_haproxy(connection, "show sess").count(b"_calls "):
+                        busy_at = time.monotonic()
+                    if ticket and ticket != self._ticket:  # Ordinary calls still get time to complete.
+                        deadline, reason = min(deadline, time.monotonic() + 0.5), "A route has canceled the hold"
+                    if time.monotonic() > min(busy_at + self._options.grace, deadline):
+                        break
+                if calls:
+                    log(f"{reason}, so {calls} running calls are interrupted.")
+        self.stop()
+
+    def stop(self) -> None:
+        self._route_ended.set()
+        if self._process:
+            self._process.kill()
+            self._process.wait()
+            self._process = None
