@@ -181,6 +181,7 @@ check: $(VENV)/.installed-dev
 	$(BIN)/ruff format --check --quiet .
 	$(BIN)/python -m mypy
 	$(BIN)/python protos/generate.py --check
+	$(BIN)/python -m tools.generate_proxy --check
 	$(BIN)/python -m pytest -p no:cacheprovider \
 	  tests/repository/test_architecture.py tests/repository/test_tracked_files.py tests/repository/test_citations.py
 	$(BIN)/python -m tools.list_long_files
