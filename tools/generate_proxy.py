@@ -13,7 +13,7 @@ DEPLOY = Path(__file__).resolve().parent.parent / "deploy"
 SCRIPT = DEPLOY / "etcd_proxy.py"
 MODULES = (
     "messages", "addresses", "directory", "configuration", "runtime_api", "certificates", "health", "member_check",
-    "supervisor", "control", "command",
+    "watch_relay", "supervisor", "control", "command",
 )  # fmt: skip
 """A module can import only from earlier modules. The docstring of the last module is the script's help text."""
 NOTICE = "# This file is generated. In pyetcd's source, edit deploy/proxy, and run 'python -m tools.generate_proxy'."

@@ -3,8 +3,9 @@
   etcd_proxy.py run --listen 127.0.0.1:12379 --members http://10.0.0.1:2379 &
   pyetcd migrate cutover --proxy etcd-proxy
 
-HAProxy carries all traffic. This script owns the listening socket, so new connections wait in the kernel's queue while
-HAProxy is stopped. The script needs HAProxy 2.6 or later and Python 3.8 or later, but not pyetcd.
+HAProxy carries all traffic, and passes gRPC watches through a second process of this script. The script owns the
+listening socket, so new connections wait in the kernel's queue while HAProxy is stopped. The script needs HAProxy 2.6
+or later and Python 3.8 or later, but not pyetcd.
 See docs/guides/migration/hold-clients.md.
 """
 
@@ -25,7 +26,8 @@ from .control import ControlServer, send, send_to_hosts
 from .directory import CONTROL_SOCKET, SAVED_ROUTE, TLS_OPTIONS, enter_directory, tls_files
 from .messages import ProxyError
 from .runtime_api import require_no_orphan
-from .supervisor import HELD, Supervisor, warn_about_version
+from .supervisor import HELD, Supervisor
+from .watch_relay import RELAY_COMMAND, relay_watches
 
 
 def run(options: argparse.Namespace) -> None:
@@ -35,8 +37,6 @@ def run(options: argparse.Namespace) -> None:
     program, (_, host, port) = os.path.abspath(program), parse_address(options.listen)
     enter_directory(options.dir, tls_files(options))
     require_no_orphan()
-    if not options.tcp:
-        warn_about_version(program)
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
     listener = socket.create_server((host, port), family=family, backlog=MAX_SOCKETS)
     supervisor, saved = Supervisor(options, program, listener), Path(SAVED_ROUTE)
@@ -53,7 +53,7 @@ def run(options: argparse.Namespace) -> None:
             server.serve_forever()
             supervisor.drain()
         finally:
-            supervisor.stop()
+            supervisor.close()
             if is_first_start:  # The next start must use the corrected --members.
                 saved.unlink(missing_ok=True)
 
@@ -84,6 +84,9 @@ def parse_arguments() -> argparse.Namespace:
 
 
 def main() -> int | str:
+    if sys.argv[1:2] == [RELAY_COMMAND]:  # Only RelayProcess uses this command.
+        relay_watches(socket.socket(fileno=int(sys.argv[2])))
+        return 0
     options = parse_arguments()
     try:
         if options.command != "hold":

@@ -8,13 +8,14 @@ import sys
 from collections.abc import Collection
 
 from .addresses import Address, resolve, uses_tls
-from .directory import HAPROXY_SOCKET, REVOKED
+from .directory import FROM_RELAY, HAPROXY_SOCKET, REVOKED, TO_RELAY
 from .messages import ProxyError
 
 ENDLESS_CALLS = (
     "Watch/Watch Lease/LeaseKeepAlive Lock/Lock Election/Campaign Election/Observe Health/Watch "
     "/watch /lock/lock /election/campaign /election/observe"
 )
+RELAYED_CALLS = "Watch/Watch Election/Observe"  # Clients renew leases again after any error.
 HTTP_BACKENDS = "json_calls", "json_streams", "grpc_calls", "grpc_streams"
 # The kernel refuses TCP to this address. With "init-addr none", a name that resolves later could not get an address.
 UNRESOLVED = "255.255.255.255"
@@ -63,7 +64,7 @@ def configuration(
     ]
     if sys.platform == "linux":  # By default, a watch would wait two hours for a machine that has rebooted.
         lines += ["  srvtcpka-idle 10s", "  srvtcpka-intvl 5s"]
-    if not options.tcp:  # This ends closed JSON watches in the member. HAProxy 2.6 needs it in the defaults.
+    if not options.tcp:  # This ends closed watches in the member. HAProxy 2.6 needs it in the defaults.
         lines.append("  option abortonclose")
     if any(map(resolve, members)):  # Otherwise, HAProxy must reject the route.
         lines.append(f"  default-server init-addr libc,{UNRESOLVED}")
@@ -84,10 +85,20 @@ def configuration(
         "  stick-table type string len 300 size 100",  # See record_json_clients().
         "  http-request set-var-fmt(txn.json) @%[req.hdr(host)] if !grpc !METH_OPTIONS { path_beg /v3 }",
         "  http-response track-sc0 var(txn.json) if { status 101 200 }",
+        f"  use_backend relay if grpc {{ path_end {RELAYED_CALLS} }}",
         "  use_backend grpc_streams if grpc endless",
         "  use_backend grpc_calls if grpc",
         "  use_backend json_streams if endless",
         "  default_backend json_calls",
+        "backend relay",
+        "  option httpclose",
+        "  balance first",
+        "  option redispatch -1",  # Only the last attempt bypasses the relay, in case it was killed with the script.
+        f"  server relay unix@{TO_RELAY} send-proxy-v2",  # The client's port selects the member.
+        f"  server bypass unix@{FROM_RELAY} send-proxy-v2",
+        "frontend relayed",
+        f"  bind unix@{FROM_RELAY} accept-proxy",
+        "  default_backend grpc_streams",
     ]
     # The kernel accepts TCP for a slow member, but a TLS handshake has to wait. "inter" also limits the handshake of a
     # check, and three failed checks drop a member. HealthMonitor reacts sooner if another member is healthier.
@@ -103,7 +114,7 @@ def configuration(
         ]
         if has_tls:
             lines.append(f"  retries {PAUSE_SECONDS // CONNECT_SECONDS}")
-        if backend != "json_streams":
+        if not backend.endswith("_streams"):
             lines.append("  no option abortonclose")
         if not is_grpc:  # HTTP/1.1 has no GOAWAY, so closing an idle connection would race with its next request.
             lines.append("  option httpclose")

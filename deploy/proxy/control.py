@@ -13,7 +13,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from .addresses import parse_members
-from .directory import CONTROL_SOCKET
+from .directory import CONTROL_SOCKET, SCRIPT
 from .messages import ProxyError
 from .runtime_api import RESPONSE_SECONDS
 from .supervisor import CHECK, HELD, OK, STREAMS, Supervisor
@@ -90,7 +90,7 @@ def send_to_hosts(options: argparse.Namespace, request: str) -> None:
     """Run the command on all hosts at once. A failure on one host does not stop the others."""
     if not (hosts := options.hosts.replace(",", " ").split()):
         raise ProxyError("--hosts is empty; list the machines that run a proxy")
-    words = [os.path.abspath(__file__), options.command, f"--dir={options.dir}"]
+    words = [SCRIPT, options.command, f"--dir={options.dir}"]
     command = shlex.join(words if request == HELD else [*words, f"--members={request}"])
     ssh = ["ssh", "-oBatchMode=yes", "-oConnectTimeout=5", "--"]
     running = [(host, subprocess.Popen([*ssh, host, command], stdin=subprocess.DEVNULL)) for host in hosts]

@@ -11,11 +11,12 @@ from pathlib import Path
 
 from .messages import ProxyError
 
+SCRIPT = os.path.abspath(__file__)  # On Python 3.8, __file__ can be relative to the first working directory.
 # These files are in --dir, which becomes the working directory because the path of a Unix socket must be short.
 CONTROL_SOCKET, HAPROXY_SOCKET, CONFIGURATION, SAVED_ROUTE = "control.sock", "haproxy.sock", "haproxy.cfg", "route"
 LAST_ROUTE = "last-route"  # A hold overwrites SAVED_ROUTE.
 JSON_CLIENTS = "json-clients"  # It exists once a member has accepted a JSON call, and has that call's Host header.
-REVOKED = "revoked.acl"
+REVOKED, TO_RELAY, FROM_RELAY = "revoked.acl", "to-relay.sock", "from-relay.sock"
 FILE_LOCK = threading.Lock()
 TLS_OPTIONS = {
     "cert-file": ("server.pem", "Serve TLS with this certificate."),

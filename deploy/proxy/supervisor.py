@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import argparse
 import json
-import re
 import secrets
 import signal
 import socket
@@ -22,20 +21,9 @@ from .health import PROBE_SECONDS, HealthMonitor
 from .member_check import check_members
 from .messages import ProxyError, log
 from .runtime_api import POLL_SECONDS, ask_haproxy, connect_to_haproxy, record_json_clients, server_states
+from .watch_relay import RelayProcess
 
 HELD, CHECK, STREAMS, OK = "held", "check", "streams", "ok"
-NEWEST_TESTED_HAPROXY, HAPROXY_THAT_CANCELS_WATCHES = (3, 0), (3, 4)
-
-
-def warn_about_version(program: str) -> None:
-    output = subprocess.run([program, "-v"], capture_output=True, text=True, check=False).stdout
-    found = re.search(r"version ((\d+)\.(\d+)\S*)", output)
-    if found and (version := (int(found[2]), int(found[3]))) > NEWEST_TESTED_HAPROXY:
-        problem = "ends" if version == HAPROXY_THAT_CANCELS_WATCHES else "is untested, and may end"
-        log(
-            f"Warning: HAProxy {found[1]} {problem} the watches of Go clients permanently when a member stops. "
-            f"Pass --tcp, or install HAProxy 2.6 to {'.'.join(map(str, NEWEST_TESTED_HAPROXY))}."
-        )
 
 
 class Supervisor:
@@ -54,6 +42,7 @@ class Supervisor:
         self._excluded: list[int] = []  # HAProxy starts without the members at these positions.
         self._revocations = RevocationList(options.client_crl_file) if options.client_crl_file else None
         self._route_ended = threading.Event()
+        self._relay = None if options.tcp else RelayProcess()
         self.expire_ticket()
 
     def expire_ticket(self) -> None:
@@ -101,8 +90,10 @@ class Supervisor:
                 log(f"Warning: {url} accepts gRPC calls, but rejects JSON calls: {result.json_problem}.")
 
     def maintain(self) -> None:
-        """Restart a crashed HAProxy, save its record of JSON calls, and give it a changed revocation list."""
+        """Restart crashed processes, save HAProxy's record of JSON calls, and give it a changed revocation list."""
         with suppress(ProxyError, OSError), socket.socket(socket.AF_UNIX) as connection:  # The next call tries again.
+            if self._relay:
+                self._relay.restart_if_crashed()
             if self.has_crashed():
                 self.start()
             connect_to_haproxy(connection, PROBE_SECONDS)
@@ -168,7 +159,8 @@ class Supervisor:
         if self._revocations:
             self._revocations.reload()
         command = [self._program, "-db", "-f", CONFIGURATION]
-        self._process = subprocess.Popen(command, stdin=subprocess.DEVNULL, pass_fds=[self._listener.fileno()])
+        descriptors = [self._listener.fileno(), *([self._relay.lifeline] if self._relay else [])]
+        self._process = subprocess.Popen(command, stdin=subprocess.DEVNULL, pass_fds=descriptors)
         while self._process.poll() is None:
             with suppress(ConnectionError, FileNotFoundError), socket.socket(socket.AF_UNIX) as connection:
                 connect_to_haproxy(connection)
@@ -211,3 +203,8 @@ class Supervisor:
             self._process.kill()
             self._process.wait()
             self._process = None
+
+    def close(self) -> None:
+        self.stop()
+        if self._relay:
+            self._relay.stop()

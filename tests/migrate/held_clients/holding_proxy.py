@@ -8,9 +8,13 @@ import subprocess
 import sys
 import threading
 import time
+from contextlib import suppress
+
+import psutil
 
 from pyetcd.launch.ports import free_port
 from pyetcd.launch.program import Program
+from tests.clusters.cluster import eventually
 from tests.migrate.workload import until
 from tests.upstream_tools import ROOT, skip_or_fail
 
@@ -44,6 +48,18 @@ def run_script(*words, **options):
     return subprocess.run([sys.executable, SCRIPT, *words], capture_output=True, text=True, timeout=120, **options)
 
 
+def haproxy_and_relay(pid):
+    """Return the two children of a proxy in the default mode, after the HAProxy of its startup check has exited."""
+
+    def find():
+        with suppress(psutil.Error):
+            children = psutil.Process(pid).children()
+            found = [each for word in ("haproxy.cfg", "relay-watches") for each in children if word in each.cmdline()]
+            return len(children) == len(found) == 2 and found
+
+    return eventually(find)
+
+
 class HoldingProxy(Program):
     def __init__(self, members, folder, *flags):
         require_haproxy()
@@ -70,9 +86,20 @@ class HoldingProxy(Program):
     def check(self, *urls):
         return json.loads(self.ask(f"check {','.join(urls)}"))
 
+    def processes(self):
+        return haproxy_and_relay(self.pid)
+
     @property
     def cutover_flag(self):
         return self.dir_flag.replace("--dir", "--proxy", 1)
+
+
+class GoProgram(Program):
+    def arguments(self):
+        return [*self.command, *self.flags]
+
+    def is_ready(self):
+        return True
 
 
 class Requests(threading.Thread):

@@ -20,11 +20,10 @@ from types import SimpleNamespace
 import pytest
 
 from deploy import etcd_proxy
-from pyetcd.launch.program import Program
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.clusters.cluster import Cluster, eventually
 from tests.clusters.raw_requests import KeyValueClient, get
-from tests.migrate.held_clients.holding_proxy import UNRESOLVABLE, HoldingProxy
+from tests.migrate.held_clients.holding_proxy import UNRESOLVABLE, GoProgram, HoldingProxy
 from tests.migrate.proxy import Proxy
 from tests.upstream_tools import ROOT, skip_or_fail
 
@@ -41,10 +40,7 @@ def go_client(tmp_path_factory):
     return [str(program)]
 
 
-class GoClients(Program):
-    def arguments(self):
-        return [*self.command, *self.flags]
-
+class GoClients(GoProgram):
     def is_ready(self):
         return "ready" in self.log_text()
 
@@ -84,6 +80,15 @@ class FaultyCluster(Cluster):
     def kill(self, name):
         self.members[name].kill()
 
+    def rolling_sigterm(self, _):
+        for name in self.members:
+            self.restart(name)
+
+    def rolling_sigkill(self, _):
+        for name in self.members:
+            self.kill(name)
+            self.start(name)
+
     def freeze(self, name):
         self.members[name].process.send_signal(signal.SIGSTOP)
 
@@ -104,7 +109,10 @@ class FaultyCluster(Cluster):
         self.ask(name, "alarm", "disarm")
 
 
-@pytest.mark.parametrize("fault", ["kill", "freeze", "partition", "restart", "move_leader", "nospace", "unresolvable"])
+@pytest.mark.parametrize(
+    "fault",
+    ["kill", "freeze", "partition", "rolling_sigterm", "rolling_sigkill", "move_leader", "nospace", "unresolvable"],
+)
 def test_go_watches_locks_and_writes_survive_a_fault_directly_and_in_both_proxy_modes(go_client, tmp_path, fault):
     with ExitStack() as stack:
         cluster = stack.enter_context(FaultyCluster(tmp_path, stack))
