@@ -62,7 +62,9 @@ class Supervisor:
             connect_to_haproxy(connection, PROBE_SECONDS)
             record_json_clients(connection)
         state["json_clients"] = Path(JSON_CLIENTS).exists()
-        state["json_problems"] = {url: each.json_problem for url, each in checked.items() if each.json_problem}
+        rejections = {url: each.json_problem for url, each in checked.items() if each.json_problem}
+        state["json_problems"] = {url: each.text for url, each in rejections.items()}
+        state["json_problem_codes"] = {url: each.code for url, each in rejections.items()}
         with suppress(OSError):  # The running HAProxy can have older TLS files and addresses than a new one.
             members, servers = self._members, server_states(timeout=0.5)
             unused = [member for n, member in enumerate(members) if n in servers and not servers[n][1]]
@@ -87,7 +89,7 @@ class Supervisor:
             if result.problem:
                 log(f"Warning: The proxy cannot use {url}: {result.problem}.")
             elif result.json_problem:
-                log(f"Warning: {url} accepts gRPC calls, but rejects JSON calls: {result.json_problem}.")
+                log(f"Warning: {url} accepts gRPC calls, but rejects JSON calls: {result.json_problem.text}.")
 
     def maintain(self) -> None:
         """Restart crashed processes, save HAProxy's record of JSON calls, and give it a changed revocation list."""

@@ -42,8 +42,9 @@ class ProxyReport(TypedDict):
     tcp: bool
     ticket: str
     members: dict[str, MemberReport]
-    json_clients: NotRequired[bool]  # Earlier versions of the script omit the last two fields.
+    json_clients: NotRequired[bool]  # Earlier versions of the script omit some or all of the last three fields.
     json_problems: NotRequired[dict[str, str]]
+    json_problem_codes: NotRequired[dict[str, str]]
 
 
 class Outcome(NamedTuple):

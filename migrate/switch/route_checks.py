@@ -121,11 +121,18 @@ def _describe_unusable(report: ProxyReport, voters: Sequence[Voter]) -> str:
 def _json_rejections(report: ProxyReport, side: Side, voters: Sequence[Voter]) -> str:
     """Return which members would reject JSON calls as the primary and why, or ""."""
     urls: dict[str, list[str]] = {}
+    loses_auth = isinstance(side, RemoteSide) and side.has_temporary_auth
     for voter in voters:
         problem = report.get("json_problems", {}).get(voter.url)
-        if problem and not ("common name" in problem and isinstance(side, RemoteSide) and side.has_temporary_auth):
+        if problem and not (loses_auth and _rejects_common_name(report, voter.url)):
             urls.setdefault(problem, []).append(voter.url)
     return ", ".join(f"{', '.join(each)} ({problem})" for problem, each in urls.items())
+
+
+def _rejects_common_name(report: ProxyReport, url: str) -> bool:
+    if "json_problem_codes" in report:
+        return report["json_problem_codes"].get(url) == "common_name"
+    return "common name" in report["json_problems"][url]  # An earlier script sends only the text.
 
 
 def _all_reject_json(report: ProxyReport, voters: Sequence[Voter]) -> bool:

@@ -111,11 +111,23 @@ def test_common_name_of_the_proxy_causes_a_warning_and_grpc_still_works(tmp_path
         with HoldingProxy(url, tmp_path, *serving, *access) as proxy:
             eventually(lambda: "has a common name" in proxy.log_text())
             assert etcdctl(f"https://{proxy.endpoint}", *access, "--user=root:secret", "get", "a").returncode == 0
-            assert proxy.check()["members"][url]["problem"] == ""
+            state = proxy.check()
+            assert state["members"][url]["problem"] == "" and state["json_problem_codes"] == {url: "common_name"}
+            assert "common name" in state["json_problems"][url]  # An earlier migration reads the text.
             authority.issue("proxy", organizations=["proxies"])
             proxy.restart()
             state = proxy.check()
             assert not state["json_problems"] and not state["members"][url]["problem"]
+
+
+def inspect_rollback(monkeypatch, fence, **fields):
+    members = {url: {"problem": "", "member_id": ""} for url in (OLD, NEW)}
+    report = {"route": [OLD], "tcp": False, "ticket": "1", "members": members, **fields}
+    monkeypatch.setattr(Proxies, "check", lambda *_: ({"": report}, []))
+    monkeypatch.setattr(RemoteSide, "voters", lambda side: [Voter("", side.name)])
+    options = CutoverOptions(proxy="dir")
+    sides = [RemoteSide(url, Mock(state_file={"fence": fence}), options, "none") for url in (OLD, NEW)]
+    return plan_route("rollback", options, *sides)[1]
 
 
 @pytest.mark.parametrize(
@@ -132,16 +144,16 @@ def test_common_name_of_the_proxy_causes_a_warning_and_grpc_still_works(tmp_path
 def test_switch_is_refused_only_if_it_locks_out_json_clients(
     monkeypatch, has_clients, rejecting, fence, blockers, warnings
 ):
-    members = {url: {"problem": "", "member_id": ""} for url in (OLD, NEW)}
-    report = {"route": [OLD], "tcp": False, "ticket": "1", "members": members, "json_clients": has_clients}
-    report["json_problems"] = dict.fromkeys(rejecting, "the proxy's certificate has a common name")
-    monkeypatch.setattr(Proxies, "check", lambda *_: ({"": report}, []))
-    monkeypatch.setattr(RemoteSide, "voters", lambda side: [Voter("", side.name)])
-    options = CutoverOptions(proxy="dir")
-    sides = [RemoteSide(url, Mock(state_file={"fence": fence}), options, "none") for url in (OLD, NEW)]
-    found = plan_route("rollback", options, *sides)[1]
+    problems = dict.fromkeys(rejecting, "the proxy's certificate has a common name")
+    found = inspect_rollback(monkeypatch, fence, json_clients=has_clients, json_problems=problems)
     assert ["delete dir/json-clients" in each for each in found.blockers] == [True] * blockers
     assert ["common name" in each for each in found.warnings] == [True] * warnings
+
+
+@pytest.mark.parametrize(("code", "text", "blockers"), [("common_name", "new text", 0), ("other", "common name", 1)])
+def test_code_of_a_json_problem_decides_instead_of_its_text(monkeypatch, code, text, blockers):
+    fields = {"json_clients": True, "json_problems": {NEW: text}, "json_problem_codes": {NEW: code}}
+    assert len(inspect_rollback(monkeypatch, {"kind": "auth", "password": "x"}, **fields).blockers) == blockers
 
 
 def test_interrupted_hold_does_not_blame_the_proxy(tmp_path):
