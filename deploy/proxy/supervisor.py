@@ -19,7 +19,7 @@ from .configuration import configuration
 from .directory import CONFIGURATION, JSON_CLIENTS, LAST_ROUTE, save_route
 from .health import PROBE_SECONDS, HealthMonitor
 from .member_check import check_members
-from .messages import ProxyError, log
+from .messages import ProxyError, copy_haproxy_messages, log
 from .runtime_api import POLL_SECONDS, ask_haproxy, connect_to_haproxy, record_json_clients, server_states
 from .watch_relay import RelayProcess
 
@@ -162,7 +162,11 @@ class Supervisor:
             self._revocations.reload()
         command = [self._program, "-db", "-f", CONFIGURATION]
         descriptors = [self._listener.fileno(), *([self._relay.lifeline] if self._relay else [])]
-        self._process = subprocess.Popen(command, stdin=subprocess.DEVNULL, pass_fds=descriptors)
+        self._process = subprocess.Popen(
+            command, stdin=subprocess.DEVNULL, stderr=subprocess.PIPE, pass_fds=descriptors
+        )
+        copier = threading.Thread(target=copy_haproxy_messages, args=(self._process.stderr,), daemon=True)
+        copier.start()
         while self._process.poll() is None:
             with suppress(ConnectionError, FileNotFoundError), socket.socket(socket.AF_UNIX) as connection:
                 connect_to_haproxy(connection)
@@ -174,6 +178,7 @@ class Supervisor:
                     HealthMonitor(self._options, self._members, self._route_ended, self._excluded).start()
                 return
             time.sleep(POLL_SECONDS)
+        copier.join(PROBE_SECONDS)
         raise ProxyError(f"HAProxy exited with status {self._process.returncode}; see the output of the 'run' command")
 
     def drain(self, ticket: str = "") -> None:
