@@ -8,21 +8,24 @@ import socket
 import ssl
 import threading
 import time
-from collections.abc import Collection
+from collections.abc import Callable, Collection, Iterable
 from contextlib import suppress
+from typing import TypeVar
 
 from .addresses import Address, host_header, resolve, uses_tls
 from .configuration import HTTP_BACKENDS
 from .messages import log
 from .runtime_api import ask_haproxy, connect_to_haproxy, server_states
 
+Item = TypeVar("Item")
 PROBE_SECONDS, PROBE_INTERVAL = 2.0, 1.0
+REFUSAL_INTERVAL = 0.1
 EXCLUSION_SECONDS = 4.5  # This time starts after the first failed probe, and outlasts an election or a short pause.
 SILENT, LEADERLESS, RESPONDING, HAS_LEADER = range(4)  # A RESPONDING member does not tell whether it has a leader.
 
 
-def send_get(connection: socket.socket, member: Address, path: str) -> None:
-    connection.sendall(f"GET {path} HTTP/1.0\r\nHost: {host_header(member)}\r\n\r\n".encode())
+def send_get(connection: socket.socket, member: Address, path: str, version: str = "1.0") -> None:
+    connection.sendall(f"GET {path} HTTP/{version}\r\nHost: {host_header(member)}\r\n\r\n".encode())
 
 
 def read_metrics(connection: socket.socket, member: Address) -> bytes:
@@ -69,6 +72,59 @@ def probe(options: argparse.Namespace, member: Address, address: str) -> bytes:
         return read_metrics(connection, member)
 
 
+def fails_calls_if_refusing(options: argparse.Namespace, member: Address) -> bool:
+    """HAProxy 3.2 and later return status 502 if plaintext HTTP/2 is refused, and try no other member."""
+    return not options.tcp and not uses_tls(options, member)
+
+
+def is_refusing(address: str, port: int) -> bool:
+    try:
+        socket.create_connection((address, port), REFUSAL_INTERVAL).close()
+    except (OSError, UnicodeError) as error:
+        return isinstance(error, ConnectionRefusedError)
+    return False
+
+
+def refusing_members(options: argparse.Namespace, members: list[Address]) -> list[Address]:
+    """Return the members that would fail the first calls of a route. Held clients wait for the result."""
+    found = []
+
+    def check(member: Address) -> None:
+        if (address := resolve(member)) and is_refusing(address, member.port):
+            found.append(member)
+
+    affected = [member for member in members if fails_calls_if_refusing(options, member)]
+    run_concurrently(check, affected, REFUSAL_INTERVAL)
+    return list(found)
+
+
+def run_concurrently(function: Callable[[Item], None], items: Iterable[Item], seconds: float) -> None:
+    """Call the function for each item, and abandon the calls that take longer."""
+    deadline = time.monotonic() + seconds
+    threads = [threading.Thread(target=function, args=(item,), daemon=True) for item in items]
+    for thread in threads:
+        thread.start()
+    for thread in threads:
+        thread.join(deadline - time.monotonic())
+
+
+def await_exit(member: Address, address: str, seconds: float) -> None:
+    """Wait for this time, or until the member stops listening. An idle connection shows that without polling."""
+    deadline = time.monotonic() + seconds
+    for _ in range(3):  # A process that exits can close its listening socket last, and so reset the second connection.
+        try:
+            with socket.create_connection((address, member.port), seconds) as connection:
+                send_get(connection, member, "/version", "1.1")  # Without a request, it could delay etcd's shutdown.
+                while connection.recv(1 << 16):
+                    pass
+        except ConnectionRefusedError:
+            return
+        except OSError:
+            if time.monotonic() >= deadline:
+                return
+    time.sleep(max(deadline - time.monotonic(), 0))
+
+
 class HealthMonitor:
     """Moves the clients away from a member that stays silent or leaderless while another member is healthier.
 
@@ -86,6 +142,7 @@ class HealthMonitor:
         self._health = [SILENT] * len(members)
         self._worse_since: dict[int, float] = {}
         self._excluded = set(excluded)
+        self._refusing: set[int] = set()  # HAProxy has been told that these members are down.
         self._lock = threading.Lock()
 
     def start(self) -> None:
@@ -105,14 +162,23 @@ class HealthMonitor:
         with suppress(OSError, KeyError):
             self._drop_if_unreachable(n)
         while not self._stopped.is_set():
+            pause = PROBE_INTERVAL
             with suppress(OSError, KeyError):  # HAProxy has exited, or has another route.
                 address, _ = server_states()[n]
                 health = self._measure(n, address)
+                is_fragile = bool(address) and fails_calls_if_refusing(self._options, self._members[n])
+                has_exited = is_fragile and health == SILENT and is_refusing(address, self._members[n].port)
                 with self._lock:
                     self._judge(n, health)
+                    self._judge_refusal(n, has_exited)
                 if health == SILENT and (new := resolve(self._members[n])) not in ("", address):
                     self._command(n, f"set server {{}} addr {new}")
-            self._stopped.wait(PROBE_INTERVAL)
+                if n in self._refusing and n in self._worse_since:  # In a rolling restart, the next member stops soon.
+                    pause = REFUSAL_INTERVAL
+                elif is_fragile and not has_exited:
+                    await_exit(self._members[n], address, PROBE_INTERVAL)
+                    pause = 0
+            self._stopped.wait(pause)
 
     def _measure(self, n: int, address: str) -> int:
         try:
@@ -120,6 +186,16 @@ class HealthMonitor:
         except OSError:
             return SILENT
         return RESPONDING if not found else LEADERLESS if found[1] == b"0" else HAS_LEADER
+
+    def _judge_refusal(self, n: int, has_exited: bool) -> None:
+        """Send new calls elsewhere at once. Running calls continue, because a member completes them on SIGTERM."""
+        has_alternative = any(each != SILENT for other, each in enumerate(self._health) if other not in self._excluded)
+        if self._health[n] != SILENT and n in self._refusing:
+            self._command(n, "set server {} health up")
+            self._refusing.remove(n)
+        elif has_exited and has_alternative and n not in self._refusing:
+            self._command(n, "set server {} health down")
+            self._refusing.add(n)
 
     def _judge(self, n: int, health: int) -> None:
         self._health[n] = health

@@ -9,7 +9,6 @@ import re
 import socket
 import subprocess
 import tempfile
-import threading
 import time
 from contextlib import ExitStack, closing, suppress
 from pathlib import Path
@@ -19,7 +18,7 @@ from .addresses import Address, host_header, is_own_address, parse_address, reso
 from .certificates import convert_authorities
 from .configuration import bind_options, server_options
 from .directory import JSON_CLIENTS, read_file
-from .health import probe, read_metrics
+from .health import probe, read_metrics, run_concurrently
 from .messages import ProxyError
 from .runtime_api import POLL_SECONDS
 
@@ -152,10 +151,5 @@ def check_members(options: argparse.Namespace, program: str, urls: list[str]) ->
             if not isinstance(error, socket.timeout):
                 results[url] = CheckResult(f"the connection failed ({error}); check the member and its URL")
 
-    deadline = time.monotonic() + CHECK_SECONDS
-    threads = [threading.Thread(target=check, args=(url,), daemon=True) for url in results]
-    for thread in threads:
-        thread.start()
-    for thread in threads:
-        thread.join(deadline - time.monotonic())
+    run_concurrently(check, list(results), CHECK_SECONDS)
     return dict(results)

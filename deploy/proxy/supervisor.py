@@ -17,7 +17,7 @@ from .addresses import Address, parse_address, parse_members, split_urls
 from .certificates import RevocationList, convert_authorities
 from .configuration import configuration
 from .directory import CONFIGURATION, JSON_CLIENTS, LAST_ROUTE, save_route
-from .health import PROBE_SECONDS, HealthMonitor
+from .health import PROBE_SECONDS, HealthMonitor, refusing_members
 from .member_check import check_members
 from .messages import ProxyError, copy_haproxy_messages, log
 from .runtime_api import POLL_SECONDS, ask_haproxy, connect_to_haproxy, record_json_clients, server_states
@@ -126,8 +126,7 @@ class Supervisor:
 
     def _route_to(self, urls: str) -> None:
         if (members := parse_members(urls)) != self._members or not self._process or self.has_crashed():
-            failed = [n for n, member in enumerate(members) if self._has_failed_check.get(member)]
-            excluded = failed if len(failed) < len(members) else []
+            excluded = self._unusable_positions(members)
             self._write_configuration(members, excluded)
             if self._process:  # A mistake must not end a route that works.
                 self._check_configuration()
@@ -139,6 +138,12 @@ class Supervisor:
             self.start()
         self._route = urls
         self.expire_ticket()  # A check may have seen the former route since the request arrived.
+
+    def _unusable_positions(self, members: list[Address]) -> list[int]:
+        usable = [member for member in members if not self._has_failed_check.get(member)] or members
+        refusing = refusing_members(self._options, usable) if len(usable) > 1 else []
+        usable = [member for member in usable if member not in refusing] or usable
+        return [n for n, member in enumerate(members) if member not in usable]
 
     def has_crashed(self) -> bool:
         return self._process is not None and self._process.poll() is not None

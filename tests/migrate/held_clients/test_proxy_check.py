@@ -134,6 +134,16 @@ def test_route_omits_a_member_that_failed_the_check_until_it_responds(server, tm
         eventually(lambda: etcdctl(proxy.endpoint, "put", "a", "1").returncode == 0)
 
 
+def test_route_without_a_check_omits_a_refusing_member_from_the_start(server, tmp_path, monkeypatch):
+    monkeypatch.setattr(etcd_proxy, "REFUSAL_INTERVAL", 60)
+    monkeypatch.chdir(tmp_path)
+    supervisor = etcd_proxy.Supervisor(Mock(tcp=True, client_crl_file=None, cacert=None), "haproxy", None)
+    supervisor._options.tcp = False
+    running, *stopped = map(etcd_proxy.parse_address, (server.endpoint, *(f"127.0.0.1:{free_port()}" for _ in "ab")))
+    assert supervisor._unusable_positions([stopped[0], running, stopped[1]]) == [0, 2]
+    assert supervisor._unusable_positions(stopped) == []
+
+
 def test_proxy_starts_with_a_warning_and_keeps_all_members_if_all_are_down(server, tmp_path):
     server.kill()
     urls = f"{server.endpoint},127.0.0.1:{free_port()}"

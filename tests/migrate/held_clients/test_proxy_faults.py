@@ -24,8 +24,9 @@ from pyetcd.pb import rpc_pb2 as rpc
 from tests.clusters.cluster import Cluster, eventually
 from tests.clusters.raw_requests import KeyValueClient, get
 from tests.migrate.held_clients.holding_proxy import UNRESOLVABLE, GoProgram, HoldingProxy
+from tests.migrate.migration_process import upstream_server
 from tests.migrate.proxy import Proxy
-from tests.upstream_tools import ROOT, skip_or_fail
+from tests.upstream_tools import ROOT, require_tool, skip_or_fail
 
 pytestmark = pytest.mark.all
 
@@ -150,6 +151,50 @@ def test_client_stays_with_one_member_and_its_closed_json_watches_end_there(tmp_
                     members.add(re.search(rb'"member_id":\s*"(\d+)', response.readline())[1])
         assert len(members) == 1
         eventually(lambda: cluster.watchers() == 0)
+
+
+def test_member_that_exits_is_left_without_a_further_probe_and_used_again_when_it_returns(tmp_path, monkeypatch):
+    """The intervals are so long that only the closed connection can reveal the exit."""
+    monkeypatch.setattr(etcd_proxy, "PROBE_INTERVAL", 3600)
+    monkeypatch.setattr(etcd_proxy, "EXCLUSION_SECONDS", 3600)
+    monkeypatch.setattr(etcd_proxy, "server_states", lambda: dict.fromkeys(range(2), ("127.0.0.1", True)))
+    require_tool("etcd")
+    commands, stopped = [], threading.Event()
+    with upstream_server(tmp_path / "a") as first, upstream_server(tmp_path / "b") as second, ExitStack() as stack:
+        stack.callback(stopped.set)  # The threads end when the members exit.
+        members = [etcd_proxy.parse_address(each.endpoint) for each in (first, second)]
+        monitor = etcd_proxy.HealthMonitor(argparse.Namespace(tcp=False, cacert=None), members, stopped)
+        monkeypatch.setattr(monitor, "_command", lambda n, command: commands.append((n, command.split()[-1])))
+        monitor.start()
+        for stop in (first.kill, first.stop):
+            eventually(lambda: min(monitor._health) == etcd_proxy.HAS_LEADER)
+            stop()
+            eventually(lambda: commands == [(0, "down")])
+            first.start()
+            eventually(lambda: commands == [(0, "down"), (0, "up")])
+            commands.clear()
+
+
+@pytest.mark.parametrize(
+    ("history", "expected"),
+    [
+        pytest.param("HHH XHH XHH SHH HHH", [(0, "down"), (0, "up")], id="restart"),
+        pytest.param("HHH XLL", [(0, "down")], id="the leader exits"),
+        pytest.param("HHH SHH", [], id="pause"),
+        pytest.param("SSS XSS XXX", [], id="no other member responds"),
+        pytest.param("HHH XHH XXH XXX", [(0, "down"), (1, "down")], id="the last member exits"),
+    ],
+)
+def test_refusing_member_is_left_at_once_only_if_another_responds(monkeypatch, history, expected):
+    """Each word has the initial of each member's health, or X if the member refuses connections."""
+    members, commands = etcd_proxy.parse_members("a:1,b:1,c:1"), []
+    monitor = etcd_proxy.HealthMonitor(argparse.Namespace(), members, threading.Event())
+    monkeypatch.setattr(monitor, "_command", lambda n, command: commands.append((n, command.split()[-1])))
+    for word in history.split():
+        for n, letter in enumerate(word):
+            monitor._health[n] = "SLRH".index(letter.replace("X", "S"))
+            monitor._judge_refusal(n, letter == "X")
+    assert commands == expected
 
 
 @pytest.mark.parametrize(
