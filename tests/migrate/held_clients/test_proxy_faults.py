@@ -28,7 +28,7 @@ from tests.migrate.migration_process import upstream_server
 from tests.migrate.proxy import Proxy
 from tests.upstream_tools import ROOT, require_tool, skip_or_fail
 
-pytestmark = pytest.mark.all
+pytestmark = [pytest.mark.all, pytest.mark.usefixtures("current_haproxy")]
 
 
 @pytest.fixture(scope="module")

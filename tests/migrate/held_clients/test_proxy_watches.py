@@ -18,7 +18,7 @@ from tests.migrate.migration_process import upstream_server
 from tests.servers import etcdctl
 from tests.upstream_tools import require_tool
 
-pytestmark = pytest.mark.all
+pytestmark = [pytest.mark.all, pytest.mark.usefixtures("current_haproxy")]
 
 SMALL_WINDOW = (("grpc.http2.bdp_probe", 0),)  # Otherwise, grpcio buffers many megabytes for a slow reader.
 

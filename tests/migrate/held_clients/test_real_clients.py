@@ -20,7 +20,7 @@ from tests.migrate.workload import until
 from tests.servers import etcdctl
 from tests.upstream_tools import require_tool
 
-pytestmark = pytest.mark.all
+pytestmark = [pytest.mark.all, pytest.mark.usefixtures("current_haproxy")]
 
 PASSWORD = "test-password"
 
