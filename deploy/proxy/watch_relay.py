@@ -20,7 +20,7 @@ from pathlib import Path
 
 from .configuration import MAX_SOCKETS
 from .directory import FROM_RELAY, SCRIPT, TO_RELAY
-from .messages import log
+from .messages import ProxyError, log
 
 RELAY_COMMAND = "relay-watches"
 READ_BYTES = 1 << 16
@@ -158,6 +158,8 @@ class RelayProcess:
     """
 
     def __init__(self) -> None:
+        if not os.path.isfile(SCRIPT):
+            raise ProxyError(f"cannot start the watch relay from {SCRIPT}; save the script in a file, and run that")
         Path(TO_RELAY).unlink(missing_ok=True)
         self._listener = socket.socket(socket.AF_UNIX)
         self._listener.bind(TO_RELAY)
