@@ -8,6 +8,7 @@ from contextlib import suppress
 from typing import IO
 
 ROUTINE_WARNING = re.compile(rb"\[WARNING\].* Proxy \S+ stopped \(cumulated conns")
+STARTUP_NOTICE = re.compile(rb"(?:\[NOTICE\].*? : |.*(?=HAProxy was started as))(.*)")
 
 
 class ProxyError(Exception):
@@ -19,10 +20,14 @@ def log(text: str) -> None:
         print(text, flush=True)
 
 
-def copy_haproxy_messages(pipe: IO[bytes]) -> None:
-    """Omit the warnings of each hold. HAProxy's own "quiet" would also hide failed members and errors."""
+def copy_haproxy_messages(pipe: IO[bytes], shown: set[bytes]) -> None:
+    """Omit what every switch would repeat. HAProxy's own "quiet" would also hide failed members and errors."""
     with pipe:
         for line in pipe:
-            if not ROUTINE_WARNING.match(line):
-                with suppress(OSError):
-                    os.write(2, line)  # A daemon thread must not hold the lock of sys.stderr when Python exits.
+            notice = STARTUP_NOTICE.match(line)
+            if ROUTINE_WARNING.match(line) or (notice and notice[1] in shown):
+                continue
+            if notice:
+                shown.add(notice[1])
+            with suppress(OSError):
+                os.write(2, line)  # A daemon thread must not hold the lock of sys.stderr when Python exits.

@@ -42,6 +42,7 @@ class Supervisor:
         self._excluded: list[int] = []  # HAProxy starts without the members at these positions.
         self._revocations = RevocationList(options.client_crl_file) if options.client_crl_file else None
         self._route_ended = threading.Event()
+        self._notices: set[bytes] = set()
         self._relay = None if options.tcp else RelayProcess()
         self.expire_ticket()
 
@@ -170,7 +171,7 @@ class Supervisor:
         self._process = subprocess.Popen(
             command, stdin=subprocess.DEVNULL, stderr=subprocess.PIPE, pass_fds=descriptors
         )
-        copier = threading.Thread(target=copy_haproxy_messages, args=(self._process.stderr,), daemon=True)
+        copier = threading.Thread(target=copy_haproxy_messages, args=(self._process.stderr, self._notices), daemon=True)
         copier.start()
         while self._process.poll() is None:
             with suppress(ConnectionError, FileNotFoundError), socket.socket(socket.AF_UNIX) as connection:
