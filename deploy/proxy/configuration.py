@@ -16,6 +16,8 @@ ENDLESS_CALLS = (
     "/watch /lock/lock /election/campaign /election/observe"
 )
 RELAYED_CALLS = "Watch/Watch Election/Observe"  # Clients renew leases again after any error.
+# These versions would verify a member against the Host header of the request.
+NO_AUTOMATIC_SNI = ".if version_atleast(3.3)", "  default-server no-sni-auto", ".endif"
 HTTP_BACKENDS = "json_calls", "json_streams", "grpc_calls", "grpc_streams"
 # The kernel refuses TCP to this address. With "init-addr none", a name that resolves later could not get an address.
 UNRESOLVED = "255.255.255.255"
@@ -58,9 +60,7 @@ def configuration(
         "  option tcpka",
         "  option redispatch 1",
         "  balance roundrobin",
-        ".if version_atleast(3.3)",  # These versions would verify a member against the client's Host header.
-        "  default-server no-sni-auto",
-        ".endif",
+        *NO_AUTOMATIC_SNI,
     ]
     if sys.platform == "linux":  # By default, a watch would wait two hours for a machine that has rebooted.
         lines += ["  srvtcpka-idle 10s", "  srvtcpka-intvl 5s"]

@@ -16,7 +16,7 @@ from typing import NamedTuple
 
 from .addresses import Address, host_header, is_own_address, parse_address, resolve
 from .certificates import convert_authorities
-from .configuration import bind_options, server_options
+from .configuration import NO_AUTOMATIC_SNI, bind_options, server_options
 from .directory import JSON_CLIENTS, read_file
 from .health import probe, read_metrics, run_concurrently
 from .messages import ProxyError
@@ -82,7 +82,7 @@ def probe_through_haproxy(options: argparse.Namespace, program: str, member: Add
     deadline = time.monotonic() + CHECK_SECONDS - 0.2  # Slow metrics must not cost the result.
     # maxconn also limits the numbers of the inherited sockets. The unused HTTP client would load all CAs.
     lines = ["global", "maxconn 400", "nbthread 1", "httpclient.ssl.verify none"]
-    lines += ["defaults", "mode http", "retries 0", "log stderr format raw daemon"]
+    lines += ["defaults", "mode http", "retries 0", "log stderr format raw daemon", *NO_AUTOMATIC_SNI]
     lines += ['log-format "reason: %[bc_err_str] %[ssl_bc_err_str]"']
     lines += [f"timeout {name} 10s" for name in ("connect", "client", "server")]
     with ExitStack() as stack:
