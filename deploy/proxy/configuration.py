@@ -50,6 +50,9 @@ def configuration(
         f"  fd-hard-limit {MAX_SOCKETS}",
         f"  stats socket unix@{HAPROXY_SOCKET} level admin",
         "  tune.h2.max-concurrent-streams 10000",
+        ".if version_atleast(3.1)",  # Each connection, and so each watch, allocates 40 bytes for every possible stream.
+        "  tune.h2.be.max-concurrent-streams 100",
+        ".endif",
         "  max-spread-checks 1s",
         *(["  tune.ssl.cachesize 0"] if options.client_crl_file else []),  # A resumed session has no chain to check.
         "defaults",
