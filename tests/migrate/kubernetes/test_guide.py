@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import signal
 import time
 from contextlib import ExitStack
 
@@ -14,6 +15,7 @@ from pyetcd.launch.kube_apiserver import KubeAPIServer
 from tests.backup.programs import from_conda
 from tests.doc_pages import blocks
 from tests.migrate.guarantees.session import eventually
+from tests.migrate.kubernetes.apiserver import counters
 from tests.migrate.kubernetes.guide_shell import GuideShell
 from tests.migrate.kubernetes.informers import Informer
 from tests.migrate.kubernetes.invariants import find_violations
@@ -35,18 +37,19 @@ def shell(tmp_path):
     """Start the old cluster and the proxies."""
     with ExitStack() as cleanup:
         shell = GuideShell(tmp_path, cleanup)
+        shell.old_members = {}
         peers = ",".join(f"old{n}=https://10.0.0.{n}:2380" for n in "123")
         common = " ".join(
             (str(require_tool("etcd-3.5.16")), *member_flags(shell.authority), f"--initial-cluster={peers}")
         )
         for n in "123":
             client, peer = f"https://10.0.0.{n}:2379", f"https://10.0.0.{n}:2380"
-            shell.start(
-                f"old{n}",
+            block = (
                 f"{common} --name=old{n} --listen-client-urls={client} --advertise-client-urls={client} "
                 f"--listen-peer-urls={peer} --initial-advertise-peer-urls={peer} "
-                "--experimental-watch-progress-notify-interval=5s &",
+                "--experimental-watch-progress-notify-interval=5s &"
             )
+            shell.old_members[f"old{n}"] = block, shell.start(f"old{n}", block)
         assert until(lambda: all(READY in (tmp_path / f"old{n}.log").read_text() for n in "123"))
         shell.definitions += DEFINITIONS
         shell.proxy_urls = [shell.start_proxy(node, START_PROXY) for node in ("node1", "node2")]
@@ -69,6 +72,7 @@ class BusyControlPlane:
             apis.append(Api(server.port, server.token, str(server.certificate)))
             cleanup.callback(apis[-1].disconnect)
         self.api = api = apis[0]
+        self.tolerated = []
         assert until(lambda: api.call("POST", CONFIG_MAPS, config_map("first"))[0] in (201, 409))
         self.informers += [Informer(api, CONFIG_MAPS), Informer(apis[-1], "/api/v1/configmaps")]
         self.writers = [Writer(apis[-n], CONFIG_MAPS, objects(CONFIG_MAPS, f"w{n}", config_map), 0.1) for n in (0, 1)]
@@ -85,10 +89,13 @@ class BusyControlPlane:
         now = time.monotonic()
         assert until(lambda: all(writer.wrote_after(now) for writer in self.writers))
 
+    def failures(self):
+        return [failure for writer in self.writers for failure in writer.failures]
+
     def check(self):
         for writer in self.writers:
             writer.finish()
-        assert [failure.text for writer in self.writers for failure in writer.failures] == []
+        assert self.failures() == self.tolerated
         self.api.disconnect()  # The API server closes a connection after 90 idle seconds.
         last = revision(self.api.create(CONFIG_MAPS, config_map("last")))
         assert until(lambda: all(informer.has(last) for informer in self.informers))
@@ -114,8 +121,29 @@ def switch_back_and_forth(shell, plane):
     plane.check()
 
 
-def test_move_to_etcd_3_7_and_back_fails_no_request_and_loses_no_informer_event(shell):
+def restart_old_members(shell, plane, stop_signal):
+    """A write can fail when its member stops, but the API server must keep its watches."""
+    before = counters(plane.api)
+    for name, (block, process) in shell.old_members.items():
+        process.send_signal(stop_signal)
+        process.wait(120)
+        (log := shell.folder / f"{name}.log").write_text("")
+        shell.old_members[name] = block, shell.start(name, block)
+        assert until(lambda log=log: READY in log.read_text())
+        plane.await_writes()
+    plane.tolerated = plane.failures()
+    assert not counters(plane.api).since(before).caches
+
+
+@pytest.mark.parametrize(
+    "restarts",
+    [(), pytest.param((signal.SIGTERM, signal.SIGKILL), marks=pytest.mark.release)],
+    ids=["new", "restarted"],
+)
+def test_move_to_etcd_3_7_and_back_fails_no_request_and_loses_no_informer_event(shell, restarts):
     plane = BusyControlPlane(shell, shell.proxy_urls)
+    for stop_signal in restarts:
+        restart_old_members(shell, plane, stop_signal)
     move = shell.start("move", START_MOVE)
     assert until((shell.folder / "seed.db").exists)
     plane.await_writes()
