@@ -144,7 +144,7 @@ test-all: test-tools releases-if-go
 test-compiled: backup-peers test-tools releases kine-binary compiled
 	PYETCD_UNDER_TEST="'$(CURDIR)/build/compiled/bin/pyetcd'" $(TEST) $(BRIEF) $(PYTEST)
 
-test-release: backup-peers test-tools releases kine-binary
+test-release: backup-peers test-tools releases kine-binary current-haproxy
 	$(TEST) --release -m release $(PYTEST)
 
 release-check: $(VENV)/pyvenv.cfg
@@ -294,6 +294,7 @@ migrate-bench: $(VENV)/.installed-test bytecode $(PEERS)/.built releases
 	$(BIN)/python -m tests.migrate.bench_load
 	$(BIN)/python -m tests.migrate.methods.move.bench
 	$(BIN)/python -m tests.migrate.held_clients.bench
+	$(BIN)/python -m tests.migrate.held_clients.bench_watches
 	$(BIN)/python -m tests.migrate.methods.move.bench_replication
 
 .PHONY: exploration
@@ -405,6 +406,7 @@ $(PEERS)/load: $(wildcard tests/bench/load/*.go) tests/bench/load/go.mod
 
 include backup/backup.mk
 include peers/other_servers.mk
+include peers/haproxy.mk
 include conformance/duel.mk
 include compat/compat.mk
 include compat/kubernetes/kubernetes.mk

@@ -22,8 +22,8 @@ RESULTS = Path("build/release-check")
 PASSED, FAILED, NOT_RUN = "passed", "failed", "not run"
 COMPILERS = ("go", "cargo")
 SELECTING_VARIABLES = {
-    "FUZZ", "HISTORIES", "HUNT", "MAKEFLAGS", "MIGRATE", "MIXED", "PLANTED", "PYETCD_UNDER_TEST", "PYTEST",
-    "PYTEST_ADDOPTS", "REPLAYS", "SIMULATE", "SOAK", "UPGRADE", "UPSTREAM",
+    "FUZZ", "HAPROXY_SUITES", "HISTORIES", "HUNT", "MAKEFLAGS", "MIGRATE", "MIXED", "PLANTED", "PYETCD_UNDER_TEST",
+    "PYTEST", "PYTEST_ADDOPTS", "REPLAYS", "SIMULATE", "SOAK", "UPGRADE", "UPSTREAM",
 }  # fmt: skip
 """Environment variables that would make a stage run fewer tests, or test another server."""
 
@@ -69,6 +69,7 @@ STAGES = {
     "operators": Stage(),
     "migrate-mutations": Stage(),
     "migrate-kubernetes": Stage(),
+    "proxy-versions": Stage(programs=("micromamba", "apt-get")),
 }
 
 
