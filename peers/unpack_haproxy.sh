@@ -15,7 +15,7 @@ fi
 
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
-mkdir -p "$work/lists/partial" "$work/root/bin" "$2"
+mkdir -p "$work/lists/partial" "$work/tree/bin" "$2"
 directory=$(cd "$2" && pwd)
 cd "$work"
 suites=("$suite")
@@ -31,17 +31,17 @@ apt=(
 packages=$("${apt[@]}" install --simulate --no-install-recommends haproxy | awk '/^Inst (haproxy|z?lib)/ { print $2 }')
 # shellcheck disable=SC2086
 "${apt[@]}" download $packages
-for package in *.deb; do dpkg-deb -x "$package" root/files; done
+for package in *.deb; do dpkg-deb -x "$package" tree/files; done
 
-loader=$(cd root && find files -path '*-linux-gnu*/ld-linux*' -print -quit)
+loader=$(cd tree && find files -path '*-linux-gnu*/ld-linux*' -print -quit)
 system=$(basename "${loader%/*}")
-cat >root/bin/haproxy <<WRAPPER
+cat >tree/bin/haproxy <<WRAPPER
 #!/bin/sh
 root=\${0%/*}/..
 libraries=\$root/files/lib/$system:\$root/files/usr/lib/$system
 exec "\$root/$loader" --library-path "\$libraries" "\$root/files/usr/sbin/haproxy" "\$@"
 WRAPPER
-chmod +x root/bin/haproxy
-root/bin/haproxy -v | sed -n 1p
+chmod +x tree/bin/haproxy
+tree/bin/haproxy -v | sed -n 1p
 rm -rf "${directory:?}/bin" "$directory/files"
-mv root/files root/bin "$directory"
+mv tree/files tree/bin "$directory"
