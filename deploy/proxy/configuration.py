@@ -43,7 +43,11 @@ def bind_options(options: argparse.Namespace) -> str:
 
 
 def configuration(
-    options: argparse.Namespace, listener: int, members: list[Address], excluded: Collection[int] = ()
+    options: argparse.Namespace,
+    listener: int,
+    members: list[Address],
+    excluded: Collection[int] = (),
+    has_relay: bool = True,
 ) -> str:
     lines = [
         "global",
@@ -88,7 +92,7 @@ def configuration(
         "  stick-table type string len 300 size 100",  # See record_json_clients().
         "  http-request set-var-fmt(txn.json) @%[req.hdr(host)] if !grpc !METH_OPTIONS { path_beg /v3 }",
         "  http-response track-sc0 var(txn.json) if { status 101 200 }",
-        f"  use_backend relay if grpc {{ path_end {RELAYED_CALLS} }}",
+        *([f"  use_backend relay if grpc {{ path_end {RELAYED_CALLS} }}"] if has_relay else []),
         "  use_backend grpc_streams if grpc endless",
         "  use_backend grpc_calls if grpc",
         "  use_backend json_streams if endless",

@@ -21,7 +21,7 @@ from .health import PROBE_SECONDS, HealthMonitor, refusing_members
 from .member_check import check_members
 from .messages import ProxyError, copy_haproxy_messages, log
 from .runtime_api import POLL_SECONDS, ask_haproxy, connect_to_haproxy, record_json_clients, server_states
-from .watch_relay import RelayProcess
+from .watch_relay import start_relay
 
 HELD, CHECK, STREAMS, OK = "held", "check", "streams", "ok"
 
@@ -43,7 +43,7 @@ class Supervisor:
         self._revocations = RevocationList(options.client_crl_file) if options.client_crl_file else None
         self._route_ended = threading.Event()
         self._notices: set[bytes] = set()
-        self._relay = None if options.tcp else RelayProcess()
+        self._relay = None if options.tcp else start_relay()
         self.expire_ticket()
 
     def expire_ticket(self) -> None:
@@ -150,7 +150,8 @@ class Supervisor:
         return self._process is not None and self._process.poll() is not None
 
     def _write_configuration(self, members: list[Address], excluded: list[int]) -> None:
-        Path(CONFIGURATION).write_text(configuration(self._options, self._listener.fileno(), members, excluded))
+        text = configuration(self._options, self._listener.fileno(), members, excluded, has_relay=bool(self._relay))
+        Path(CONFIGURATION).write_text(text)
 
     def _check_configuration(self) -> None:
         convert_authorities()

@@ -20,7 +20,7 @@ from pathlib import Path
 
 from .configuration import MAX_SOCKETS
 from .directory import FROM_RELAY, SCRIPT, TO_RELAY
-from .messages import ProxyError, log
+from .messages import log
 
 RELAY_COMMAND = "relay-watches"
 READ_BYTES = 1 << 16
@@ -158,8 +158,6 @@ class RelayProcess:
     """
 
     def __init__(self) -> None:
-        if not os.path.isfile(SCRIPT):
-            raise ProxyError(f"cannot start the watch relay from {SCRIPT}; save the script in a file, and run that")
         Path(TO_RELAY).unlink(missing_ok=True)
         self._listener = socket.socket(socket.AF_UNIX)
         self._listener.bind(TO_RELAY)
@@ -180,3 +178,14 @@ class RelayProcess:
     def stop(self) -> None:
         self._process.kill()
         self._process.wait()
+
+
+def start_relay() -> RelayProcess | None:
+    """Return None if the script has no file from which a second process could start, for example in a pipe."""
+    if os.path.isfile(SCRIPT):
+        return RelayProcess()
+    log(
+        "Warning: The watch relay cannot start, so Go clients can lose their watches when a member stops. "
+        "Save this script in a file, and run that file."
+    )
+    return None
