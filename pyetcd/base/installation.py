@@ -56,7 +56,7 @@ def raft_extension_advice() -> str:
 def _own_command() -> str:
     """Return the shell command for this installation. Another pyetcd, or none, can be in the reader's PATH."""
     script = Path(sys.executable).with_name("pyetcd")
-    return shlex.join([str(script)] if script.exists() else [sys.executable, "-m", "pyetcd.cli.main"])
+    return shlex.join([str(script)] if script.exists() else [sys.executable, "-P", "-m", "pyetcd.cli.main"])
 
 
 def is_clone() -> bool:

@@ -70,7 +70,7 @@ def test_reinstall_command_uses_the_original_installer_and_source(installer, pro
 def test_advice_for_a_missing_raft_extension_names_the_command_of_this_installation(tmp_path, monkeypatch):
     monkeypatch.setattr(installation, "is_clone", lambda: False)
     monkeypatch.setattr(sys, "executable", str(tmp_path / "python"))
-    assert "python -m pyetcd.cli.main tools install raft-extension`" in installation.raft_extension_advice()
+    assert "python -P -m pyetcd.cli.main tools install raft-extension`" in installation.raft_extension_advice()
     (tmp_path / "pyetcd").touch()
     assert f"`{tmp_path}/pyetcd tools install raft-extension`" in installation.raft_extension_advice()
 
