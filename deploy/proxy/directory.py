@@ -17,6 +17,7 @@ CONTROL_SOCKET, HAPROXY_SOCKET, CONFIGURATION, SAVED_ROUTE = "control.sock", "ha
 LAST_ROUTE = "last-route"  # A hold overwrites SAVED_ROUTE.
 JSON_CLIENTS = "json-clients"  # It exists once a member has accepted a JSON call, and has that call's Host header.
 REVOKED, TO_RELAY, FROM_RELAY = "revoked.acl", "to-relay.sock", "from-relay.sock"
+RELAY_SCRIPT = "watch-relay.py"  # An upgrade can replace or delete SCRIPT before the relay has to restart.
 FILE_LOCK = threading.Lock()
 TLS_OPTIONS = {
     "cert-file": ("server.pem", "Serve TLS with this certificate."),

@@ -19,7 +19,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from .configuration import MAX_SOCKETS
-from .directory import FROM_RELAY, SCRIPT, TO_RELAY
+from .directory import FROM_RELAY, RELAY_SCRIPT, SCRIPT, TO_RELAY
 from .messages import log
 
 RELAY_COMMAND = "relay-watches"
@@ -158,6 +158,7 @@ class RelayProcess:
     """
 
     def __init__(self) -> None:
+        Path(RELAY_SCRIPT).write_bytes(Path(SCRIPT).read_bytes())
         Path(TO_RELAY).unlink(missing_ok=True)
         self._listener = socket.socket(socket.AF_UNIX)
         self._listener.bind(TO_RELAY)
@@ -167,12 +168,12 @@ class RelayProcess:
 
     def _start(self) -> subprocess.Popen[bytes]:
         descriptor = self._listener.fileno()
-        command = [sys.executable, SCRIPT, RELAY_COMMAND, str(descriptor)]
+        command = [sys.executable, RELAY_SCRIPT, RELAY_COMMAND, str(descriptor)]
         return subprocess.Popen(command, stdin=self._input, pass_fds=[descriptor], start_new_session=True)
 
     def restart_if_crashed(self) -> None:
         if (status := self._process.poll()) is not None:
-            log(f"Warning: The watch relay exited with status {status}, so Go clients may have lost their watches.")
+            log(f"Warning: The watch relay exited with status {status}. Restart Go clients that lost their watches.")
             self._process = self._start()
 
     def stop(self) -> None:

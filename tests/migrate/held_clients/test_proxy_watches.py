@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import re
+import shutil
+import sys
 import threading
 from contextlib import contextmanager
 
@@ -13,7 +15,7 @@ import pytest
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.clusters.cluster import Cluster, eventually
 from tests.clusters.raw_requests import WITH_LEADER, KeyValueClient, get
-from tests.migrate.held_clients.holding_proxy import GoProgram, HoldingProxy
+from tests.migrate.held_clients.holding_proxy import SCRIPT, GoProgram, HoldingProxy
 from tests.migrate.migration_process import upstream_server
 from tests.servers import etcdctl
 from tests.upstream_tools import require_tool
@@ -186,6 +188,16 @@ def test_killed_relay_is_restarted_and_without_the_script_it_is_bypassed(proxy, 
     second.kill()
     eventually(lambda: has_exited(second))
     assert_watch_works(client)
+
+
+def test_killed_relay_is_restarted_after_the_scripts_file_was_deleted(server, tmp_path):
+    copied = HoldingProxy(server.endpoint, tmp_path)
+    copied.command = [sys.executable, str(shutil.copy(SCRIPT, tmp_path))]
+    with copied, KeyValueClient(copied.endpoint) as client:
+        (tmp_path / SCRIPT.name).unlink()
+        copied.processes()[1].kill()
+        eventually(lambda: "The watch relay exited" in copied.log_text())
+        assert_watch_works(client)
 
 
 def has_exited(process):
