@@ -45,6 +45,9 @@ def test_expected_failure(): assert False
 """
 TARGETS = [
     ".venv/bin/uv",
+    ".venv/.installed-dev",
+    ".venv/.installed-docs",
+    ".venv/.collected",
     "peers",
     "check",
     "test",
@@ -123,7 +126,7 @@ def test_successful_ci_run_makes_each_target_once_and_prints_the_durations(tmp_p
     done, targets = run_ci(tmp_path)
     assert done.returncode == 0, done.stderr
     assert sorted(targets) == sorted(TARGETS)
-    assert [each for each in targets if each != "peers"][1:4] == ["check", "docs", "test"]
+    assert [each for each in targets if each in ("check", "docs", "test")] == ["check", "docs", "test"]
     assert len(re.findall(r"^ *\d+:\d\d  passed ", done.stdout, re.MULTILINE)) == len(TARGETS) + 1
 
 
