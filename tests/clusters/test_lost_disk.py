@@ -12,11 +12,13 @@ import pytest
 from tests.clusters.cluster import Cluster, eventually
 from tests.servers import NotReady, Server, etcdctl
 from tests.upstream_tools import require_tool
+from tests.variants import further
 
 
 @pytest.mark.all
 @pytest.mark.parametrize(
-    ("kinds", "state"), [("ppp", "new"), ("ppp", "existing"), ("oop", "new"), ("oop", "existing"), ("ppo", "new")]
+    ("kinds", "state"),
+    [("ppp", "new"), further("ppp", "existing"), further("oop", "new"), ("oop", "existing"), ("ppo", "new")],
 )
 def test_member_whose_data_was_erased_fails_to_start_until_it_is_added_to_the_cluster_again(
     kinds: str, state: str, tmp_path: Path

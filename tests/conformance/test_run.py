@@ -26,7 +26,7 @@ def official() -> Iterator[EtcdProcess]:
         yield server
 
 
-@pytest.mark.all
+@pytest.mark.release  # CI runs these cases on pyetcd, and generated cases on etcd.
 @pytest.mark.timeout(LONG_TIMEOUT)
 def test_upstream_etcd_passes_all_conformance_cases(tmp_path: Path) -> None:
     command = f"{require_tool('etcd')} --log-level=error --unsafe-no-fsync {LOW_BCRYPT_COST}"

@@ -13,6 +13,7 @@ from tests.histories.cluster import AgedCluster, patiently
 from tests.histories.methods import check_members
 from tests.servers import command_under_test
 from tests.upgrades.versions import installed
+from tests.variants import further
 
 pytestmark = pytest.mark.all
 
@@ -125,7 +126,7 @@ def test_snapshot_from_an_unrepaired_leader_keeps_the_repair_so_that_the_leader_
     check_members(cluster, cluster.pids(), contents)
 
 
-@pytest.mark.parametrize("importer", ["earlier", "pyetcd"])
+@pytest.mark.parametrize("importer", ["earlier", further("pyetcd")])
 def test_correct_import_does_not_start_after_the_earlier_version_has_lost_its_voters_in_a_snapshot(tmp_path, importer):
     with AgedCluster("3.5.16", tmp_path) as cluster:
         cluster.start()

@@ -13,6 +13,7 @@ import pytest
 from tests.migrate.methods.move.move_process import Move
 from tests.migrate.migration_process import Mirror, upstream_server
 from tests.migrate.workload import Client, until
+from tests.variants import further
 
 pytestmark = pytest.mark.all
 
@@ -26,7 +27,7 @@ def replicates(source, target, key):
     return until(has_key)
 
 
-@pytest.mark.parametrize("method", ["move", "mirror", "export"])
+@pytest.mark.parametrize("method", ["move", further("mirror"), further("export")])
 def test_replication_continues_and_logs_to_a_file_after_its_terminal_closes(source, tmp_path, method):
     with ExitStack() as stack:
         if method == "mirror":

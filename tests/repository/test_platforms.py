@@ -11,7 +11,7 @@ import pytest
 ROOT = Path(__file__).resolve().parents[2]
 
 
-@pytest.mark.all  # This test repeats the type check for another platform.
+@pytest.mark.release  # This test repeats the type check for another platform.
 def test_server_uses_only_functions_that_are_available_on_macos(tmp_path: Path) -> None:
     """mypy knows the standard library of each platform and understands hasattr."""
     pytest.importorskip("mypy")

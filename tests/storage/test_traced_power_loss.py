@@ -19,6 +19,7 @@ from tests.clusters.raw_requests import OK, call, put_all
 from tests.servers import UPSTREAM_ETCD, NotReady, Server, command_under_test, etcdctl
 from tests.storage.traced_disk import TracedDisk, strace
 from tests.upstream_tools import require_raft_extension
+from tests.variants import further
 
 pytestmark = pytest.mark.all
 
@@ -97,7 +98,7 @@ def test_interrupted_restore_never_serves_partial_data_and_a_finished_restore_is
         assert found == NEW or (not acknowledged and (found == {} or "restore" in found)), where
 
 
-@pytest.mark.parametrize("kinds", ["o", "oo"], ids=["single node with --wal-dir", "member of a cluster"])
+@pytest.mark.parametrize("kinds", [further("o"), "oo"], ids=["single node with --wal-dir", "member of a cluster"])
 def test_interrupted_import_finishes_at_the_next_start(kinds, tmp_path, root, trace):
     require_raft_extension()
     cluster = Cluster(kinds, tmp_path)
@@ -113,7 +114,7 @@ def test_interrupted_import_finishes_at_the_next_start(kinds, tmp_path, root, tr
         assert found == NEW, where
 
 
-@pytest.mark.parametrize("leader", ["p", "o"], ids=["tables", "bbolt"])
+@pytest.mark.parametrize("leader", ["p", further("o")], ids=["tables", "bbolt"])
 def test_interrupted_snapshot_installation_leaves_the_old_or_the_new_state(leader, tmp_path, root, trace):
     require_raft_extension()
     with Cluster(leader, tmp_path, ("--snapshot-catchup-entries=2", "--snapshot-count=10")) as cluster:

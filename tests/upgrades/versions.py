@@ -46,6 +46,7 @@ def _install(source: Path, engine: bool) -> Path:
     """Install a source tree into a sibling directory, and return that directory."""
     target = source.with_name("installed")
     pip = [sys.executable, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-deps"]
+    pip += ["--no-build-isolation", "--no-compile"]
     wish = {"PYETCD_ENGINE": "required" if engine else "without", "CARGO_TARGET_DIR": str(FOLDER / "engines")}
     subprocess.run([*pip, "--target", str(target), str(source)], env={**os.environ, **wish}, check=True)
     return target

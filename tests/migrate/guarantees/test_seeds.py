@@ -12,7 +12,7 @@ SEEDS = [
     ("exact-export", 13, "long_outage"),
     pytest.param("renumbered-export", 3, "end_export", marks=pytest.mark.all),
     pytest.param("mirror", 22, "foreign_write", marks=pytest.mark.all),
-    pytest.param("forwarding-mirror", 4, "long_outage", marks=pytest.mark.all),
+    pytest.param("forwarding-mirror", 4, "long_outage", marks=pytest.mark.release),
     pytest.param("exact-move", 27, "killed_cutover", marks=pytest.mark.all),
     pytest.param("renumbered-move", 15, "huge_deletion", marks=pytest.mark.all),
 ]

@@ -13,6 +13,7 @@ from tests.migrate.switch.scene import Scene
 from tests.migrate.switch.test_remaining_clients import connected, repeating
 from tests.migrate.workload import Client
 from tests.servers import etcdctl
+from tests.variants import further
 
 pytestmark = pytest.mark.all
 
@@ -28,7 +29,7 @@ def assert_routed(scene, proxy, primary):
     assert len({Client(each.endpoint).get_all().header.member_id for each in (proxy, primary)}) == 1
 
 
-@pytest.mark.parametrize("method", ["move", "mirror"])
+@pytest.mark.parametrize("method", ["move", further("mirror")])
 def test_both_switches_are_undone_for_a_direct_client_but_not_for_a_health_probe(tmp_path, method):
     with Scene(tmp_path, method) as scene:
         proxy = start_proxy(scene.start())

@@ -20,6 +20,7 @@ from tests.migrate.postgresql import postgresql
 from tests.migrate.workload import KV, Client, until
 from tests.servers import Server, command_under_test, free_ports
 from tests.upstream_tools import require_tool
+from tests.variants import further
 
 pytestmark = pytest.mark.all
 CONFIG_MAPS, EVENTS = (f"/api/v1/namespaces/default/{each}" for each in ("configmaps", "events"))
@@ -66,6 +67,7 @@ def versions(api: Api) -> dict[str, tuple[str, str]]:
     return {f"{path}/{each['name']}": (each["uid"], each["resourceVersion"]) for path, each in found}
 
 
+@pytest.mark.parametrize("kine", ["sqlite", further("postgresql")], indirect=True)
 def test_api_server_keeps_its_resource_versions_after_a_cutover_from_kine(kine: Kine, tmp_path: Path) -> None:
     command, flags = [str(from_conda("kube-apiserver"))], ["--etcd-compaction-interval=5s"]
     mirror = Mirror([kine.endpoint], tmp_path / "mirror")

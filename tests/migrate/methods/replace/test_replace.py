@@ -13,6 +13,7 @@ from tests.clusters.cluster import RELEASES, Cluster, eventually
 from tests.clusters.conftest import programs
 from tests.migrate.methods.replace.harness import Load, ReplaceCommand
 from tests.servers import etcdctl, free_ports
+from tests.variants import further
 
 __all__ = ["programs"]
 
@@ -30,7 +31,7 @@ def cluster_version(endpoint: str) -> str:
 
 
 @pytest.mark.all
-@pytest.mark.parametrize("kinds", ["ooo", pytest.param("6", marks=pytest.mark.release), "5"])
+@pytest.mark.parametrize("kinds", ["ooo", further("6"), further("5")])
 def test_replacement_and_rollback_resume_after_random_kills(kinds: str, tmp_path: Path) -> None:
     """The pyetcd members report the version of the old members, so that the old members can rejoin.
 
