@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import re
+import resource
 import sys
 from collections.abc import Collection
 
@@ -42,6 +43,12 @@ def bind_options(options: argparse.Namespace) -> str:
     return text + (" ca-file trusted-clients-ca.pem verify required" if options.trusted_ca_file else "")
 
 
+def max_relayed_streams() -> int:
+    """A relayed stream needs three of HAProxy's open files. Half of the files must remain for other connections."""
+    hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+    return (MAX_SOCKETS if hard == resource.RLIM_INFINITY else min(hard, MAX_SOCKETS)) // 6
+
+
 def configuration(
     options: argparse.Namespace,
     listener: int,
@@ -49,6 +56,7 @@ def configuration(
     excluded: Collection[int] = (),
     has_relay: bool = True,
 ) -> str:
+    max_relayed = max_relayed_streams() if has_relay else 0
     lines = [
         "global",
         f"  fd-hard-limit {MAX_SOCKETS}",
@@ -92,7 +100,7 @@ def configuration(
         "  stick-table type string len 300 size 100",  # See record_json_clients().
         "  http-request set-var-fmt(txn.json) @%[req.hdr(host)] if !grpc !METH_OPTIONS { path_beg /v3 }",
         "  http-response track-sc0 var(txn.json) if { status 101 200 }",
-        *([f"  use_backend relay if grpc {{ path_end {RELAYED_CALLS} }}"] if has_relay else []),
+        f"  use_backend relay if grpc {{ path_end {RELAYED_CALLS} }} {{ be_conn(relay) lt {max_relayed} }}",
         "  use_backend grpc_streams if grpc endless",
         "  use_backend grpc_calls if grpc",
         "  use_backend json_streams if endless",

@@ -1,9 +1,14 @@
 """The watch relay of deploy/etcd_proxy.py completes a response wherever it breaks off."""
 
+import selectors
+import socket
+from collections import deque
+from contextlib import ExitStack
+
 import h11
 import pytest
 
-from deploy.etcd_proxy import WatchResponse
+from deploy.etcd_proxy import FROM_RELAY, LOST_MEMBER, WatchResponse, WatchStream
 
 START = b"HTTP/1.1 200 \r\ncontent-type: application/grpc\r\n"
 CHUNKED = START + b"transfer-encoding: chunked\r\n"
@@ -45,6 +50,25 @@ def test_response_that_ends_without_a_status_gets_unavailable():
 @pytest.mark.parametrize("head", [START, CHUNKED, START + b"content-length: 0\r\n"])
 def test_immediate_error_keeps_its_status_and_has_no_body(head):
     assert relay(head + b"grpc-status: 16\r\n\r\n") == (200, b"", b"16")
+
+
+@pytest.mark.parametrize("last", [b"", b"0\r\n\r\n"], ids=["closed", "ended without a status"])
+def test_events_pass_at_once_but_a_lost_member_is_reported_only_after_the_delay(last, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    with ExitStack() as stack:
+        client, near = map(stack.enter_context, socket.socketpair())
+        listener = stack.enter_context(socket.create_server(FROM_RELAY, family=socket.AF_UNIX))
+        far, delayed = stack.enter_context(socket.socket(socket.AF_UNIX)), deque()
+        stream = WatchStream(stack.enter_context(selectors.DefaultSelector()), near, far, delayed)
+        with listener.accept()[0] as member:
+            member.sendall(UNFINISHED)
+            stream.advance(far, selectors.EVENT_READ)
+            member.sendall(last)
+        stream.advance(far, selectors.EVENT_READ)
+        assert client.recv(1000) == UNFINISHED
+        ((_, _, end),) = delayed
+        stream.finish(end)
+        assert client.recv(1000) == b"0\r\n" + LOST_MEMBER
 
 
 def test_error_page_of_haproxy_keeps_its_http_status():

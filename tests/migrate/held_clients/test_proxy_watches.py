@@ -6,7 +6,7 @@ import re
 import shutil
 import sys
 import threading
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 
 import grpc
 import psutil
@@ -198,6 +198,19 @@ def test_killed_relay_is_restarted_after_the_scripts_file_was_deleted(server, tm
         copied.processes()[1].kill()
         eventually(lambda: "The watch relay exited" in copied.log_text())
         assert_watch_works(client)
+
+
+def test_watches_beyond_a_low_limit_on_open_files_bypass_the_relay_and_writes_still_work(server, tmp_path):
+    limited = HoldingProxy(server.endpoint, tmp_path)
+    limited.command = ["sh", "-c", 'ulimit -n 512; exec "$@"', "sh", *limited.command]
+    with limited, KeyValueClient(limited.endpoint) as client, ExitStack() as stack:
+        streams = []
+        for _ in range(200):
+            streams.append(stack.enter_context(watching(client)))
+            assert next(streams[-1]).created
+        with KeyValueClient(limited.endpoint) as other:
+            other.put(b"key", b"1")
+        assert all(next(each).events for each in streams)
 
 
 def has_exited(process):
