@@ -15,6 +15,7 @@ from pyetcd.client.core.failures import ClientClosed
 from pyetcd.grpc_client.channel import KEEPALIVE, open_channel
 from pyetcd.grpc_client.credentials import channel_credentials
 from pyetcd.grpc_client.endpoints import parse_endpoints
+from pyetcd.grpc_client.unsupported_keys import unsupported_key_hint
 
 from .core.transport import DEADLINE_EXCEEDED, UNAVAILABLE, UNKNOWN, CallFailed, NotSent, Target
 
@@ -124,7 +125,8 @@ def to_call_failed(status: Status, target: Target) -> CallFailed:
     if code == UNKNOWN and text.startswith(UNANSWERED):  # ``etcd grpc-proxy`` keeps the message, but not the code
         code = UNAVAILABLE
     if text.startswith(CONNECT_FAILURES):
-        return NotSent(code, f"{target.endpoint} cannot be reached: {REASON_PREFIX.sub('', text)}")
+        reason = REASON_PREFIX.sub("", text) + unsupported_key_hint(text)
+        return NotSent(code, f"{target.endpoint} cannot be reached: {reason}")
     if code == DEADLINE_EXCEEDED and "context" not in text:
         return CallFailed(code, f"{target.endpoint} did not respond within {target.timeout or 0:.3g} s")
     if any(sign in text for sign in LOST):

@@ -4,11 +4,15 @@ from __future__ import annotations
 
 import socket
 import ssl
+from contextlib import suppress
 from http.client import HTTPException
+
+from pyetcd.transport.tls.certificate_files import TLSError, certificates, read_file
 
 from .endpoints import Endpoint
 from .https import http_get
 from .sockets import is_local_failure, open_socket
+from .unsupported_keys import describe_unsupported_key
 
 SECONDS = 1.5  # the timeout of each probe
 PEER_PORT = ":2380"
@@ -19,18 +23,26 @@ IS_SILENT = (
     "the port accepts connections but sends no valid response. Check that it is the client port of etcd, and that "
     "the member has finished starting"
 )
+ONLY_HTTP = (
+    "etcd responds to HTTP requests, but not to gRPC requests. Check that the cluster has a quorum and that any "
+    "proxy in between forwards gRPC. The URLs in --listen-client-http-urls do not serve gRPC"
+)
 
 
-def diagnose(endpoint: Endpoint, context: ssl.SSLContext | None, prefix: str = "") -> str:
+def diagnose(endpoint: Endpoint, context: ssl.SSLContext | None, prefix: str = "", certificate: str = "") -> str:
     """Return the likely reason why ``endpoint`` does not respond, and what to do about it.
 
     ``context`` is the TLS context for a secure endpoint. ``prefix`` is added to the name of each command-line option
-    that the advice mentions. For example, the prefix ``to-`` turns ``--cert`` into ``--to-cert``.
+    that the advice mentions. For example, the prefix ``to-`` turns ``--cert`` into ``--to-cert``. ``certificate``
+    is the file of the client certificate in ``context``.
     """
     if cause := _diagnose_address(endpoint):
         return cause
     try:
-        return _diagnose_http(endpoint, context)
+        cause = _diagnose_http(endpoint, context)
+        if cause == ONLY_HTTP and context is not None:
+            return _diagnose_server_key(endpoint, context) or _diagnose_client_key(certificate) or cause
+        return cause
     except (OSError, HTTPException) as error:
         cause = _diagnose_tls(endpoint, error, prefix) if endpoint.secure else _diagnose_plain(endpoint, prefix)
     if endpoint.target.endswith(PEER_PORT):
@@ -77,16 +89,28 @@ def _diagnose_http(endpoint: Endpoint, context: ssl.SSLContext | None) -> str:
     members = http_get(endpoint, "/members", context, SECONDS)
     if members.status == 200 and b"peerURLs" in members.body:
         return IS_PEER_PORT
-    return (
-        "etcd responds to HTTP requests, but not to gRPC requests. Check that the cluster has a quorum and that any "
-        "proxy in between forwards gRPC. The URLs in --listen-client-http-urls do not serve gRPC"
-    )
+    return ONLY_HTTP
+
+
+def _diagnose_server_key(endpoint: Endpoint, context: ssl.SSLContext) -> str:
+    with suppress(OSError), open_socket(endpoint, context, SECONDS) as connection:
+        assert isinstance(connection, ssl.SSLSocket)
+        return describe_unsupported_key(connection.getpeercert(binary_form=True) or b"", "server")
+    return ""
+
+
+def _diagnose_client_key(certificate: str) -> str:
+    try:
+        return certificate and describe_unsupported_key(certificates(read_file(certificate))[0], "client")
+    except TLSError:
+        return ""
 
 
 def _diagnose_tls(endpoint: Endpoint, error: Exception, prefix: str) -> str:
     """Return the likely cause of ``error``, which an HTTPS request to ``endpoint`` raised, and what to do about it."""
     if isinstance(error, ssl.SSLCertVerificationError):
-        return _explain_verification(error, prefix)
+        # No option helps if the key is unusable, so that cause comes first.
+        return _diagnose_server_key(endpoint, _unverified_context()) or _explain_verification(error, prefix)
     if isinstance(error, TimeoutError):
         return IS_SILENT
     reason = str(getattr(error, "reason", "") or "")
@@ -122,14 +146,16 @@ def _diagnose_plain(endpoint: Endpoint, prefix: str) -> str:
 
 
 def _uses_tls(endpoint: Endpoint) -> bool:
-    """Return whether the server responds to a TLS handshake.
-
-    The server's certificate is not verified, which is safe because no application data is sent.
-    """
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    """Return whether the server responds to a TLS handshake."""
     try:
-        open_socket(endpoint, context, SECONDS).close()
+        open_socket(endpoint, _unverified_context(), SECONDS).close()
     except OSError as error:
         return "ALERT" in str(getattr(error, "reason", ""))
     return True
+
+
+def _unverified_context() -> ssl.SSLContext:
+    """Return a context that accepts any certificate, which is safe only if no application data is sent."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    return context

@@ -92,7 +92,7 @@ class AccessSettings:
             context = self.tls_context() if endpoint.secure else None
         except (ClusterError, OSError) as problem:
             return str(problem)
-        return diagnose(endpoint, context, self.option_prefix)
+        return diagnose(endpoint, context, self.option_prefix, self.certificate)
 
 
 def read_endpoints(endpoints: Sequence[str], default_tls: bool = False) -> list[Endpoint]:
