@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 import grpc
 from google.protobuf.message import Message
+from pyetcd.grpc_client.unsupported_keys import unsupported_key_hint
 from pyetcd.launch.etcd_process import LOCALHOST, NAME
 from pyetcd.pb import rpc_pb2
 
@@ -170,7 +171,7 @@ def _hint(text: str) -> str:
     if "WRONG_VERSION_NUMBER" in text or "Handshake read failed" in text:
         return ". The server does not use TLS, so use an http:// URL"
     if "andshake" in text or "SSL" in text:
-        return ". The TLS handshake failed. Check --cacert, --cert and --key"
+        return ". The TLS handshake failed. Check --cacert, --cert and --key" + unsupported_key_hint(text)
     if "ocket closed" in text:
         return ". If the server uses TLS, use an https:// URL and --cacert"
     return ""
