@@ -106,6 +106,7 @@ nav:
       - reference/json-output.md
       - reference/faults.md
       - reference/backup.md
+      - reference/move.md
       - reference/cutover.md
       - reference/mirror.md
       - reference/metrics.md
