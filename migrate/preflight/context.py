@@ -10,6 +10,7 @@ from typing import Literal
 from pyetcd.base.emulated_versions import CURRENT
 
 from .facts import ClusterFacts
+from .flag_table import FlagValues
 from .results import Finding
 from .tls_comparison import TLSFlags
 
@@ -34,6 +35,7 @@ class Context:
     value_cache_bytes: int = -1  # --value-cache-bytes, or a negative number for the default
     listen_urls: Sequence[str] = ()
     tls: TLSFlags | None = None
+    settings: FlagValues | None = None  # a mirror's settings that clients notice, or None to skip their comparison
     certificates: Sequence[Finding] = ()  # from the command line, because the checks need the server's TLS code
     new_version: str = CURRENT.version  # the etcd version that a mirror emulates
     runs_pyetcd: bool = True

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any, Generic, TypeVar, cast
 
 import grpc
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.alarms import active_alarms
 from pyetcd.remote_cluster.auth import AUTH, AuthStatus, has_root_role, is_auth_enabled, read_auth_status
-from pyetcd.remote_cluster.client import ClusterClient
+from pyetcd.remote_cluster.client import STATUS, ClusterClient
 from pyetcd.remote_cluster.endpoint_selection import ProbeResult, choose_endpoint, connect, probe_endpoints
 from pyetcd.remote_cluster.metrics import samples
 from pyetcd.remote_cluster.recent_errors import describe_error
@@ -19,9 +20,11 @@ from ..errors import MigrateError
 from ..source.member_http_client import fetch_argv
 from ..source.membership import list_members
 from .detect_source_clients import SourceUsage, observe_usage
+from .server_settings import ServerSettings, most_generous, read_settings
 from .tls_comparison import read_tls_flags
 
 T = TypeVar("T")
+MEMBER_SECONDS = 1.5  # A member that is down must not delay a rollback for long.
 UNKNOWN = (grpc.RpcError, MigrateError)
 """The errors that a fact raises if it cannot be read."""
 
@@ -99,6 +102,41 @@ class ClusterFacts:
     @Fact
     def quota(self) -> int | None:
         return reported_quota(self.status, lambda: self.metrics)
+
+    @Fact
+    def member_settings(self) -> dict[str, ServerSettings]:
+        """The settings of each endpoint that responds, beginning with the endpoint in use."""
+        _, endpoint = self.status, self.client.endpoint  # The status request also logs in for the other endpoints.
+        others = [each for each in self._all_endpoints.all_endpoints if each != endpoint]
+        with ThreadPoolExecutor() as pool:
+            found = pool.map(self._read_other_settings, others)
+            own = self._read_settings()
+            return {endpoint: own} | {name: each for name, each in zip(others, found, strict=True) if each}
+
+    def _read_other_settings(self, endpoint: str) -> ServerSettings | None:
+        member = ClusterFacts(self._all_endpoints.for_endpoint(endpoint, MEMBER_SECONDS))
+        try:
+            status = member.client.call_once(STATUS, rpc.StatusRequest(), rpc.StatusResponse.FromString, MEMBER_SECONDS)
+            member.collected["status"] = status
+            return member._read_settings() if status.header.cluster_id == self.status.header.cluster_id else None
+        except UNKNOWN:  # Other checks report the member.
+            return None
+
+    def _read_settings(self) -> ServerSettings:
+        def client_urls() -> list[str]:
+            members = list_members(self.client) if self.client.has_quorum else []
+            return [url for each in members if self.status.header.member_id == each.ID for url in each.clientURLs]
+
+        # On a full member of etcd 3.4, even a transaction without operations raises the NOSPACE alarm.
+        may_probe = not (self.status.version.startswith("3.4.") and 0 < (self.quota or 0) <= self.status.dbSize)
+        return read_settings(
+            self.client.for_endpoint(self.client.endpoint), self.argv, client_urls, self.quota, may_probe
+        )
+
+    @Fact
+    def settings(self) -> ServerSettings:
+        """The settings on which the cluster's clients may rely."""
+        return most_generous(list(self.member_settings.values()))
 
     @Fact
     def cluster_version(self) -> tuple[int, int] | None:

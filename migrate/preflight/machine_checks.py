@@ -15,10 +15,10 @@ from pyetcd.base.memory_sizing import estimate_memory, memory_limit, value_cache
 
 from ..formatting import format_size
 from .context import Context
+from .flag_table import DEFAULT_QUOTA
 from .results import BLOCKER, OK, WARNING, Finding
 
 COPIES = 3  # disk space as a multiple of the source's size: the snapshot, the database, and the WAL or an old copy
-DEFAULT_QUOTA = 2 << 30
 NEARLY_FULL = 0.8
 ASSUMED_VALUE_BYTES = 500  # for a source whose keys cannot be counted
 PORT_IN_USE = "the port is already in use; choose another port, or stop the process that uses it"

@@ -40,6 +40,7 @@ BLOCKS_START: Severities = {"plan": BLOCKER, "start": BLOCKER, "rollback": WARNI
 BEFORE_COPY: Severities = {"plan": BLOCKER, "start": BLOCKER}
 BEFORE_WRITES: Severities = {**BEFORE_COPY, "cutover": BLOCKER}
 UNTIL_CUTOVER: Severities = {"plan": WARNING, "start": WARNING, "cutover": WARNING}
+EVERY_STEP: Severities = {**UNTIL_CUTOVER, "rollback": WARNING}
 
 
 def always(_: Context) -> bool:
@@ -78,6 +79,13 @@ class Check:
     move: Severities = field(default_factory=dict)
 
 
+SETTINGS_CHECKS = (
+    Check(settings.SUBJECT, settings.check_stricter_settings, if_etcd, WARNING, mirror=EVERY_STEP, move=EVERY_STEP),
+    Check("compaction", settings.check_compaction, if_quorum, WARNING, mirror=EVERY_STEP, move=EVERY_STEP),
+    Check(
+        settings.SUBJECT, settings.check_unknown_settings, if_quorum, WARNING, mirror=UNTIL_CUTOVER, move=UNTIL_CUTOVER
+    ),
+)
 CHECKS = (
     Check("directory", machine.check_directory, always, mirror=PLAN_ONLY, move=PLAN_ONLY),
     Check("source", source.check_members, always, mirror=WARNS_AT_START, move=BEFORE_COPY),
@@ -107,8 +115,8 @@ CHECKS = (
     Check("target keys", target.check_contents, target.if_new, move=BEFORE_COPY),
     Check("target revision", target.check_revision, target.if_new, move=BEFORE_COPY),
     Check("target quota", target.check_quota, target.if_usable, move=BEFORE_COPY),
-    Check("target quota", settings.check_lower_quota, if_etcd, WARNING, move=UNTIL_CUTOVER),
-    Check("compaction", settings.check_compaction, if_quorum, WARNING, move=UNTIL_CUTOVER),
+    Check(settings.SUBJECT, settings.explain_seeded_settings, if_etcd, WARNING, move=PLAN_ONLY),
+    *SETTINGS_CHECKS,
     Check("auth tokens", settings.check_tokens, if_quorum, WARNING, move=UNTIL_CUTOVER),
     Check("auth tokens", settings.check_tokens_at_rollback, target.if_usable, WARNING, move={"rollback": WARNING}),
     Check("target members", target.check_voters, target.if_usable, WARNING, move={**PLAN_ONLY, "cutover": BLOCKER}),

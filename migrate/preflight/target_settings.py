@@ -1,21 +1,37 @@
-"""Find the server settings that the target of a move needs: the quota, automatic compaction and the kind of token."""
+"""Compare the settings that clients notice between the primary and the cluster that will replace it."""
 
 from __future__ import annotations
 
 import re
 import shlex
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
+from typing import NamedTuple
 
 from pyetcd.remote_cluster.compaction import is_revision_compacted
 
 from ..engine.origin import read_key
-from ..formatting import format_size
+from ..formatting import format_list
+from .context import Context
 from .facts import UNKNOWN, ClusterFacts
+from .flag_table import (
+    CLIENT_TLS,
+    COMPACTION_MODE,
+    NOTICED,
+    QUOTA,
+    RETENTION,
+    FlagValues,
+    as_flags,
+    compaction,
+    format_flags,
+    is_stricter,
+    value_of,
+)
 from .results import OK, WARNING, Finding
+from .server_settings import ServerSettings, settings_for_target
 from .target_checks import MoveContext, if_usable
 
-DEFAULT_QUOTA = 2 << 30
+SUBJECT = "settings"
 JWT_FLAG = "--auth-token=jwt,priv-key=jwt.key,sign-method=HS256"
 JWT_KEY = "Create the key once with '(umask 077; openssl rand -hex 32 > jwt.key)', and copy it to each member"
 KUBERNETES_COMPACTION_KEY = b"compact_rev_key"
@@ -23,54 +39,155 @@ KUBERNETES_COMPACTION_KEY = b"compact_rev_key"
 
 def needed_flags(source: ClusterFacts) -> list[str]:
     """Return the flags with which a restored target can take the source's place."""
-    flags = compaction_flags(source)
+    flags = []
     with suppress(*UNKNOWN):  # The checks report a fact that cannot be read.
-        if _is_lower(DEFAULT_QUOTA, source.quota):
-            flags.append(f"--quota-backend-bytes={source.quota}")
-        if source.auth_enabled:
-            flags.append(JWT_FLAG)
+        flags += as_flags(settings_for_target(source.settings))
+    with suppress(*UNKNOWN):
+        flags += [JWT_FLAG] * bool(source.auth_enabled)
     return flags
 
 
-def compaction_flags(cluster: ClusterFacts) -> list[str]:
-    """Return the flags that enable automatic compaction. Settings from a file or the environment are not visible."""
-    found = dict(re.findall(r"\0--?auto-compaction-(mode|retention)[=\0]([^\0]*)", "\0".join(cluster.argv)))
-    is_enabled = re.search("[1-9]", found.get("retention", ""))
-    return [f"--auto-compaction-{name}={value}" for name, value in found.items()] if is_enabled else []
+class Successor(NamedTuple):
+    """The next primary. ``members`` has the settings by endpoint."""
+
+    name: str
+    members: Mapping[str, ServerSettings]
+    is_3_5: bool = False
+
+    def describe(self, endpoints: list[str]) -> str:
+        return self.name if len(endpoints) == len(self.members) else f"{self.name} at {format_list(endpoints)}"
+
+    def advise(self, values: FlagValues) -> str:
+        start = "Start the mirror" if self.name == "the mirror" else f"Start {self.name}'s members"
+        if not any(values.values()):
+            return f"{start} without --{next(iter(values))}"
+        return f"{start} with {format_flags(values, for_3_5=self.is_3_5)}"
 
 
-def _is_lower(quota: int | None, other: int | None) -> bool:
-    return quota is not None and other is not None and quota > 0 and not 0 <= other <= quota
+def _remote(name: str, cluster: ClusterFacts) -> Successor:
+    is_3_5 = cluster.status.version.startswith(("3.4.", "3.5.")) and not _is_pyetcd(cluster)
+    return Successor(name, cluster.member_settings, is_3_5)
 
 
-def check_lower_quota(context: MoveContext) -> Iterator[Finding]:
-    wanted = context.source.quota
-    actual = context.running_target.quota if if_usable(context) else DEFAULT_QUOTA
-    if wanted and actual and _is_lower(actual, wanted):
-        text = (
-            f"{'the target' if if_usable(context) else 'by default, the target'} has a quota of {format_size(actual)}, "
-            f"but the source has {format_size(wanted) if wanted > 0 else 'no limit'}. Start the target's members with "
-            f"--quota-backend-bytes={wanted}"
-        )
-        yield Finding("target quota", WARNING, text)
+def _sides(context: Context) -> tuple[str, ServerSettings, Successor] | None:
+    """Return the primary's name and settings, and its successor. Return None if there is nothing to compare yet."""
+    source, is_rollback = context.source, context.step == "rollback"
+    if isinstance(context, MoveContext):
+        if not if_usable(context):
+            return None
+        if is_rollback:
+            return "the target", context.running_target.settings, _remote("the source", source)
+        return "the source", source.settings, _remote("the target", context.running_target)
+    if context.settings is None:
+        return None
+    mirror = ServerSettings(context.settings, is_complete=True)
+    if is_rollback:
+        return "the mirror", mirror, _remote("the source", source)
+    return "the source", source.settings, Successor("the mirror", {"": mirror})
 
 
-def check_compaction(context: MoveContext) -> Iterator[Finding]:
-    source = context.source
-    if if_usable(context) and compaction_flags(context.running_target):
+def check_stricter_settings(context: Context) -> Iterator[Finding]:
+    if (sides := _sides(context)) is None:
         return
-    if flags := compaction_flags(source):
+    old_name, old, new = sides
+    for name, row in NOTICED.items():
+        wanted = {name: old.values.get(name, row.default)}
+        if old.is_unknown(name) or not as_flags(wanted, for_3_5=new.is_3_5):
+            continue
+        if name == "auth-token-ttl" and not (context.source.auth_enabled and context.step != "rollback"):
+            continue
+        stricter = {
+            endpoint: each
+            for endpoint, each in new.members.items()
+            if is_stricter(name, each.values, wanted) and (name not in CLIENT_TLS or (_has_tls(old) and _has_tls(each)))
+        }
+        if not stricter:
+            continue
+        who, member = new.describe(list(stricter)), next(iter(stricter.values()))
+        if member.is_unknown(name):
+            problem = f"--{name} is unknown for {who}. If it is stricter than in {old_name}, {row.effect}"
+        else:
+            actual = member.values.get(name, row.default)
+            problem = f"{who} has a stricter --{name} ({actual}) than {old_name}, so {row.effect}"
+        subject = "target quota" if (name, new.name) == (QUOTA, "the target") else SUBJECT
+        yield Finding(subject, WARNING, f"{problem}. {new.advise(wanted)}{_unless_hidden(member, name)}")
+
+
+def _has_tls(settings: ServerSettings) -> bool:
+    return bool(settings.values.get("cert-file"))
+
+
+def _unless_hidden(member: ServerSettings, name: str) -> str:
+    is_certain = member.is_complete or name in member.values
+    return "" if is_certain else ", unless their environment or configuration file has that setting"
+
+
+def check_compaction(context: Context) -> Iterator[Finding]:
+    if (sides := _sides(context)) is None:
+        return
+    old_name, old, new = sides
+    wanted = compaction(old.values)
+    if not wanted:
+        adding = [endpoint for endpoint, each in new.members.items() if compaction(each.values)]
+        is_switch = context.step in ("cutover", "rollback")
+        if adding and is_switch and not old.is_hidden and not is_revision_compacted(context.source.client, 1):
+            text = (
+                f"{new.describe(adding)} has automatic compaction, unlike {old_name}, so reads and watches of old "
+                f"revisions will fail. If clients need the whole history: {new.advise({RETENTION: '0'})}"
+            )
+            yield Finding("compaction", WARNING, text)
+    elif missing := [endpoint for endpoint, each in new.members.items() if not compaction(each.values)]:
         text = (
-            "the source has automatic compaction, without which the target fills up after the move. Start the "
-            f"target's members with {shlex.join(flags)}, unless their environment or configuration file enables it"
+            f"{old_name} has automatic compaction, without which {new.describe(missing)} fills up. "
+            f"{new.advise(wanted)}{_unless_hidden(new.members[missing[0]], RETENTION)}"
         )
         yield Finding("compaction", WARNING, text)
-    elif is_revision_compacted(source.client, 1) and not read_key(source.client.range, KUBERNETES_COMPACTION_KEY):
+    elif shorter := [endpoint for endpoint, each in new.members.items() if _may_keep_less(each.values, wanted)]:
+        actual = new.members[shorter[0]].values
         text = (
-            "automatic compaction was not checked: the source has been compacted, but its command line does not show "
-            "how. Unless a client compacts it, start the target's members with --auto-compaction-retention"
+            f"{new.describe(shorter)} can keep less history ({format_flags(compaction(actual))}) than {old_name}, so "
+            f"reads and watches of old revisions fail sooner. {new.advise({COMPACTION_MODE: 'periodic', **wanted})}"
         )
         yield Finding("compaction", WARNING, text)
+
+
+def _may_keep_less(new: FlagValues, old: FlagValues) -> bool:
+    is_same_mode = value_of(COMPACTION_MODE, new) == value_of(COMPACTION_MODE, old)
+    return not is_same_mode or value_of(RETENTION, new) < value_of(RETENTION, old)
+
+
+def check_unknown_settings(context: Context) -> Iterator[Finding]:
+    """Name the source's settings that neither its command line nor a probe has shown."""
+    source, sides = context.source.settings, _sides(context)
+    if sides is None and context.method == "mirror":
+        return
+    members = sides[2].members.values() if sides else ()
+    chosen = set.intersection(*(each.explicit for each in members)) if members else set()
+    name = "the mirror" if context.method == "mirror" else "the target's members"
+    if unknown := [f"--{each}" for each in source.unknown if each not in chosen and each != RETENTION]:
+        text = (
+            f"these settings of the source are unknown, because they can come from a file or the environment: "
+            f"{', '.join(unknown)}. If the source has one of them, also give it to {name}"
+        )
+        yield Finding(SUBJECT, WARNING, text)
+    client = context.source.client
+    if RETENTION in source.values or RETENTION in chosen or read_key(client.range, KUBERNETES_COMPACTION_KEY):
+        return
+    if is_compacted := is_revision_compacted(client, 1):
+        reason = "the source has been compacted, but its command line does not show how. Unless a client compacts it"
+    else:
+        reason = "the source's command line does not enable it. If a file or an environment variable does"
+    text = f"automatic compaction is unknown: {reason}, start {name} with --{RETENTION}"
+    yield Finding("compaction", WARNING if is_compacted or source.is_hidden else OK, text)
+
+
+def explain_seeded_settings(context: MoveContext) -> Iterator[Finding]:
+    if context.target is None and (flags := as_flags(settings_for_target(context.source.settings))):
+        yield Finding(SUBJECT, OK, f"the target gets these settings of the source: {shlex.join(flags)}")
+
+
+def _is_pyetcd(cluster: ClusterFacts) -> bool:
+    return b"\npyetcd_" in (cluster.metrics or b"")
 
 
 def _may_have_simple_tokens(cluster: ClusterFacts) -> bool:
@@ -81,7 +198,7 @@ def _may_have_simple_tokens(cluster: ClusterFacts) -> bool:
 
 
 def _waits_for_tokens(cluster: ClusterFacts) -> bool:
-    return b"\npyetcd_" not in (cluster.metrics or b"") and _may_have_simple_tokens(cluster)
+    return not _is_pyetcd(cluster) and _may_have_simple_tokens(cluster)
 
 
 def check_tokens(context: MoveContext) -> Iterator[Finding]:

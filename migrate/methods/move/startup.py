@@ -102,7 +102,7 @@ class Startup:
         )
         advice = f" The JWT key makes the target reject old auth tokens. {JWT_KEY}." if JWT_FLAG in flags else ""
         self._announce(
-            f"Then start the members.{advice} Add the source's other settings, such as its TLS flags:",
+            f"Then start the members.{advice} Add the source's TLS flags:",
             start_commands(link.options.client_urls, flags),
         )
         link.progress.begin_phase("waiting for the target")

@@ -32,7 +32,8 @@ from pyetcd.migrate.fencing.unblock_source_after_crash import leftover_fence_mes
 from pyetcd.migrate.methods.mirror.migration import Migration
 from pyetcd.migrate.methods.mirror.one_time_copy import check_can_copy_once, remove_migration_state, verify_and_detach
 from pyetcd.migrate.methods.mirror.status import summarize_data
-from pyetcd.migrate.preflight.machine_checks import DEFAULT_QUOTA, check_ports
+from pyetcd.migrate.preflight.flag_table import DEFAULT_QUOTA
+from pyetcd.migrate.preflight.machine_checks import check_ports
 from pyetcd.migrate.preflight.results import OK
 from pyetcd.migrate.runner.control_socket import CommandHandler, ControlSocket
 from pyetcd.migrate.runner.status import build_status
