@@ -36,6 +36,7 @@ class Context:
     listen_urls: Sequence[str] = ()
     tls: TLSFlags | None = None
     settings: FlagValues | None = None  # a mirror's settings that clients notice, or None to skip their comparison
+    adopted: FlagValues | None = None  # the part of ``settings`` that comes from the source
     certificates: Sequence[Finding] = ()  # from the command line, because the checks need the server's TLS code
     new_version: str = CURRENT.version  # the etcd version that a mirror emulates
     runs_pyetcd: bool = True

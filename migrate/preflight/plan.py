@@ -14,9 +14,11 @@ from typing import Any
 from pyetcd.base.emulated_versions import CURRENT
 from pyetcd.remote_cluster.client import ClusterClient
 
+from .adopted_settings import settings_to_adopt
 from .context import Context
 from .detect_source_clients import SourceUsage
 from .facts import ClusterFacts
+from .flag_table import QUOTA, FlagValues
 from .results import Finding, PlanResult
 from .table import run_checks
 from .tls_comparison import TLSFlags
@@ -142,6 +144,8 @@ def make_plan(
     certificates: Sequence[Finding] = (),
     value_cache_bytes: int = -1,
     new_version: str = CURRENT.version,
+    settings: FlagValues | None = None,
+    adopted: FlagValues | None = None,
 ) -> Plan:
     """Check the source cluster and this machine, and return the migration plan. The function changes nothing.
 
@@ -159,11 +163,15 @@ def make_plan(
         certificates: The problems of the new member's certificates.
         value_cache_bytes: The size of the new member's value cache, or a negative number for the default.
         new_version: The etcd version that the new member emulates.
+        settings: The operator's settings that clients notice, or None to skip their comparison with the source.
+        adopted: The settings that an existing mirror has adopted, or None for a new mirror.
     """
     fence = "" if once else fence
     source.retry_timeout = TIMEOUT_SECONDS
     facts = ClusterFacts(source)
     facts.connect()
+    if adopted is None:
+        adopted = {} if settings is None else settings_to_adopt(facts, settings)
     context = Context(
         step="plan",
         source=facts,
@@ -172,7 +180,9 @@ def make_plan(
         fence=fence,
         copy=copy,
         accept_v2_loss=accept_v2_loss,
-        quota_bytes=quota_bytes,
+        quota_bytes=int(adopted.get(QUOTA, quota_bytes)),
+        settings=None if settings is None else {**adopted, **settings},
+        adopted=adopted,
         value_cache_bytes=value_cache_bytes,
         listen_urls=listen_urls,
         tls=tls,

@@ -23,6 +23,7 @@ from . import machine_checks as machine
 from . import source_checks as source
 from . import target_checks as target
 from . import target_settings as settings
+from .adopted_settings import explain_adopted_settings
 from .context import Context, Step
 from .facts import UNKNOWN
 from .replication_rate import check_rate
@@ -116,6 +117,7 @@ CHECKS = (
     Check("target revision", target.check_revision, target.if_new, move=BEFORE_COPY),
     Check("target quota", target.check_quota, target.if_usable, move=BEFORE_COPY),
     Check(settings.SUBJECT, settings.explain_seeded_settings, if_etcd, WARNING, move=PLAN_ONLY),
+    Check(settings.SUBJECT, explain_adopted_settings, mirror=PLAN_ONLY),
     *SETTINGS_CHECKS,
     Check("auth tokens", settings.check_tokens, if_quorum, WARNING, move=UNTIL_CUTOVER),
     Check("auth tokens", settings.check_tokens_at_rollback, target.if_usable, WARNING, move={"rollback": WARNING}),

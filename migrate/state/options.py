@@ -19,6 +19,7 @@ class MigrationOptions:
     client_urls: tuple[str, ...] = ()  # URLs at which clients reach the new member
     listen_urls: tuple[str, ...] = ()
     tls: Mapping[str, str] = field(default_factory=dict)  # the new member's TLS settings by flag name
+    settings: Mapping[str, str] = field(default_factory=dict)  # the operator's settings that clients notice
     quota_bytes: int = 0  # --quota-backend-bytes
     value_cache_bytes: int = -1  # --value-cache-bytes
     new_version: str = CURRENT.version  # the etcd version that the new member emulates
@@ -34,3 +35,4 @@ class MigrationOptions:
     forward_writes: bool = False  # whether the mirror forwards client writes to the source
     ui: str = ""  # [HOST]:PORT of the web UI
     start_command: str = ""  # the command that starts the member once the migration is complete
+    start_warning: str = ""  # what that command cannot include

@@ -20,6 +20,7 @@ from __future__ import annotations
 
 import json
 import os
+import shlex
 from errno import ESTALE
 from pathlib import Path
 from threading import RLock
@@ -133,8 +134,13 @@ class StateFile:
         if self.state is State.DONE:
             raise MigrateError(
                 "this migration is complete; start the member as an ordinary server with 'pyetcd --data-dir "
-                f"{self.data_dir}' and its server flags. To migrate the source again, pass a new --data-dir"
+                f"{self.data_dir}{self.adopted_flags()}' and its server flags. To migrate the source again, pass a new "
+                "--data-dir"
             )
+
+    def adopted_flags(self) -> str:
+        """Return the flags that a mirror has adopted from its source, each after a space."""
+        return "".join(f" --{name}={shlex.quote(value)}" for name, value in self.get("adopted", {}).items())
 
     def as_dict(self) -> dict[str, Any]:
         return dict(self._record)

@@ -107,6 +107,7 @@ class StateRecord(TypedDict, total=False):
     once: bool | None  # Whether this is a one-time copy.
     ports: dict[str, int] | None  # The "client" and "peer" ports, if they were chosen automatically.
     quota: int | None  # A storage quota that fits the source's data, if the configured quota does not.
+    adopted: dict[str, str] | None  # The flags that the mirror took from the source when it was new.
     warnings: list[str] | None  # The problems that the checks of the last start found.
     home: list[str | int] | None  # The identity of this directory, which a copy of the directory does not share.
 
@@ -161,6 +162,6 @@ StateKey = Literal[
     "is_etcd", "is_kine", "base", "next_ready", "moved_in", "recopies", "synced_at", "suspended", "claim", "fence",
     "closed", "left_fence", "cutover", "rollback", "reverse_at", "lockstep", "foreign_writes", "unmended", "position",
     "prefix_hex", "target", "source_tls", "destination", "move_to", "seed", "passwords", "target_fence",
-    "target_closed", "routing", "pending_route", "lockstep_end",
+    "target_closed", "routing", "pending_route", "lockstep_end", "adopted",
 ]  # fmt: skip
 """The keys of StateRecord, which a type checker cannot derive."""

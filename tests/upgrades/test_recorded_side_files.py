@@ -4,6 +4,7 @@ from unittest.mock import Mock
 
 from pyetcd.migrate.engine.abandoned_writes import AbandonedWrites
 from pyetcd.migrate.engine.foreign_key_log import ForeignKeyLog
+from pyetcd.migrate.preflight.adopted_settings import added_settings
 from pyetcd.migrate.runner.status import recorded_status
 from pyetcd.migrate.state.state_file import StateFile
 from pyetcd.migrate.switch.options import CutoverOptions
@@ -46,3 +47,9 @@ def test_recorded_move_keeps_its_abandoned_writes_and_the_end_of_its_lockstep():
     assert {each.member for each in abandoned.unanswered} == {0x1A, 0x2B}
     assert all(abandoned.explains([KeyValue(key=key, value=b"1", create_revision=9)]) for key in (b"a", b"b"))
     assert "after revision 7" in format_status(recorded_status(sample), terminal=True)
+
+
+def test_recorded_mirror_keeps_its_adopted_settings_and_an_earlier_mirror_has_none():
+    adopted = added_settings({"max-txn-ops": "64"}, StateFile(SAMPLE.with_name("adopted")))
+    assert adopted == {"auto-compaction-retention": "1h", "max-request-bytes": "4194304"}
+    assert added_settings({}, StateFile(SAMPLE.with_name("proxy"))) == {}

@@ -32,6 +32,7 @@ from ...fencing.fence_removal import ActiveFence
 from ...fencing.split_brain_guard import RENEW_SECONDS
 from ...fencing.unblock_source_after_crash import UNFENCE_TIMEOUT_SECONDS, leftover_fence_message
 from ...mirror_interface import DataDirBuilder, MirrorMember
+from ...preflight.adopted_settings import added_settings
 from ...preflight.plan import FENCES
 from ...runner.coordinator import FENCE_SECONDS, SHUTDOWN_SECONDS, STARTUP_SECONDS, CutoverCoordinator
 from ...source.compaction_sync import sync_compaction
@@ -149,6 +150,7 @@ class Migration:
         if self.state_file.state is not State.REVERSING:  # Otherwise, held clients wait until the member serves.
             self.coordinator.router.try_route()
         self.preparer.run()
+        self._target.settings = {**added_settings(self.options.settings, self.state_file), **self.options.settings}
 
     def _remove_leftover_fence(self) -> None:
         """Unblock writes to the source cluster if the previous migration process left them blocked.
@@ -369,10 +371,10 @@ class Migration:
         """
         if request.get("complete"):
             self.wait_until_serving()
-            return {
-                **self.coordinator.complete(request),
-                "start_command": self.options.start_command,
-            }
+            report = {**self.coordinator.complete(request), "start_command": self.options.start_command}
+            if self.options.start_warning:
+                report["warnings"] = [*report.get("warnings", ()), self.options.start_warning]
+            return report
         self.request_shutdown()
         if self.replication is None:
             self.abort_copy()

@@ -10,10 +10,13 @@ from ...engine.handover import review_switch, review_unanswered_writes, settle
 from ...errors import MigrateError
 from ...fencing.fence_removal import ActiveFence
 from ...fencing.fences import RESPONSE_TIMEOUT_SECONDS, make_fence
+from ...formatting import capitalize_first
 from ...preflight.context import Context
 from ...preflight.facts import UNKNOWN, ClusterFacts
+from ...preflight.flag_table import FlagValues
 from ...preflight.plan import KINE_STEPS, cutover_steps
-from ...preflight.table import find_blockers
+from ...preflight.results import WARNING
+from ...preflight.table import SETTINGS_CHECKS, find_blockers, run_checks
 from ...state.operation_mutex import OperationLock
 from ...state.state_file import StateFile
 from ...state.states import State
@@ -39,7 +42,8 @@ class MirrorTarget:
     """Implements ``Target`` for a mirror, and adds the forced cutover.
 
     ``replication`` controls the direction of replication. ``verification`` compares the new member's data with the
-    source cluster. Both attributes are None until the new member serves clients.
+    source cluster. Both attributes are None until the new member serves clients. ``settings`` has the running member's
+    settings that clients notice.
     """
 
     name = "the mirror"
@@ -56,6 +60,7 @@ class MirrorTarget:
         self._client_urls = client_urls
         self.replication: Replication | None = None
         self.verification: Verification | None = None
+        self.settings: FlagValues | None = None
         self._state_file = state_file
         self._fence = fence
         self._lock = lock
@@ -105,20 +110,25 @@ class MirrorTarget:
         if switch == "cutover" and state is State.FOLLOWING:
             # The root user of an interrupted cutover is no obstacle, because the next cutover first removes that fence.
             fence = "none" if self._state_file.get("fence") else options.fence
-            return Inspection(
-                find_blockers(Context(step=switch, source=ClusterFacts(replication.source), fence=fence)), []
-            )
+            facts = ClusterFacts(replication.source)
+            blockers = find_blockers(Context(step=switch, source=facts, fence=fence))
+            return Inspection(blockers, self._compare_settings(switch, facts))
         reverse = replication.reverse
         if switch == "rollback" and state is State.REVERSING and reverse is not None and not reverse.stall_reason:
             unanswered = review_unanswered_writes(reverse.destination, self._lock.raise_if_shutting_down)
             settle(reverse, self._lock.raise_if_shutting_down)
             review = review_switch(reverse.destination, may_compact=True)
             warnings = [*review.notices(options.accept_renumbering), *_check_tokens(replication)]
+            warnings += self._compare_settings(switch, ClusterFacts(replication.source))
             return Inspection(
                 unanswered.blockers(options.accept_unanswered_writes) + review.blockers(options.accept_renumbering),
                 unanswered.notices(options.accept_unanswered_writes) + warnings,
             )
         return Inspection([], [])
+
+    def _compare_settings(self, switch: Direction, source: ClusterFacts) -> list[str]:
+        findings = run_checks(Context(step=switch, source=source, settings=self.settings), checks=SETTINGS_CHECKS)
+        return [capitalize_first(each.text) for each in findings if each.level == WARNING]
 
     def switch_parts(self, options: CutoverOptions) -> tuple[Side, Side, Stream]:
         replication = self.replication

@@ -11,11 +11,13 @@ from contextlib import suppress
 from pyetcd.remote_cluster.client import ClusterClient
 from pyetcd.remote_cluster.recent_errors import Log
 
+from ...preflight.adopted_settings import added_settings, settings_to_adopt, unless_explicit
 from ...preflight.context import Context
 from ...preflight.facts import ClusterFacts
+from ...preflight.flag_table import QUOTA
 from ...preflight.machine_checks import compare_quota, sufficient_quota
 from ...preflight.results import OK, WARNING, Finding
-from ...preflight.table import enforce, run_checks
+from ...preflight.table import SETTINGS_CHECKS, enforce, run_checks
 from ...preflight.tls_comparison import SIDES, compare_tls
 from ...state.options import MigrationOptions
 from ...state.state_file import StateFile
@@ -48,18 +50,30 @@ class StartupChecks:
         """Raise MigrateError if a check forbids the first copy."""
         enforce(self._context(ClusterFacts(self._source)))
 
-    def run_once(self) -> None:
+    def adopt_settings(self) -> ClusterFacts:
+        """Save the settings that a new mirror takes from the source, and return the facts for ``run_once``."""
+        facts = ClusterFacts(self._source, quick=True)
+        if adopted := settings_to_adopt(facts, self._options.settings):
+            self._state_file.save(adopted=adopted)
+        return facts
+
+    def run_once(self, facts: ClusterFacts | None = None) -> None:
         """Run the checks unless this process has done so. Raises grpc.RpcError or MigrateError."""
         if self._has_run:
             return
-        facts = ClusterFacts(self._source, quick=True)
+        facts = facts or ClusterFacts(self._source, quick=True)
         size, source_tls = facts.status.dbSize, facts.tls
+        context = self._context(facts)
         if self._state_file.state in PRIMARY_STATES:
-            warnings = self._report(compare_tls(source_tls, self._options.tls))
+            found = [*compare_tls(source_tls, self._options.tls), *run_checks(context, checks=SETTINGS_CHECKS)]
         else:
-            warnings = self._report(run_checks(self._context(facts), only=WARNING))
+            found = run_checks(context, only=WARNING)
+        warnings = self._report(found)
+        for each in found:
+            if (each.subject, each.level) == ("compaction", OK):  # It is unknown, but nothing suggests a problem.
+                self._log.info(f"mirror: {each.text}")
         self._has_run = True
-        fits = compare_quota(self._options.quota_bytes, size).level == OK
+        fits = compare_quota(context.quota_bytes or 0, size).level == OK
         quota = max(self._state_file.get("quota", 0), 0 if fits else sufficient_quota(size))
         with suppress(OSError):  # The log has the same information.
             self._state_file.save(warnings=warnings or None, quota=quota or None, source_tls=source_tls)
@@ -76,6 +90,7 @@ class StartupChecks:
     def _context(self, facts: ClusterFacts) -> Context:
         options = self._options
         fence = "" if options.once else "none"  # The user chooses the fence at the cutover.
+        adopted = unless_explicit(self._state_file.get("adopted", {}), options.settings)
         return Context(
             step="start",
             source=facts,
@@ -83,7 +98,8 @@ class StartupChecks:
             fence=fence,
             copy=options.copy,
             accept_v2_loss=options.accept_v2_loss,
-            quota_bytes=options.quota_bytes,
+            quota_bytes=int(adopted.get(QUOTA, options.quota_bytes)),
+            settings={**added_settings(options.settings, self._state_file), **options.settings},
             value_cache_bytes=options.value_cache_bytes,
             tls=options.tls,
             new_version=options.new_version,

@@ -249,7 +249,7 @@ def _forced_cutover(args: argparse.Namespace, data_dir: Path) -> int:
         if not target:
             advice = (
                 "Next, start the mirror with the following command, plus your usual server flags: pyetcd "
-                f"--data-dir {shlex.quote(str(data_dir))}"
+                f"--data-dir {shlex.quote(str(data_dir))}{StateFile(data_dir).adopted_flags()}"
             )
     else:
         if result["obstacles"]:

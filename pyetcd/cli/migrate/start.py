@@ -24,6 +24,7 @@ from pyetcd.cli.migrate.choose_ports_and_data_dir import MemberSettings, choose_
 from pyetcd.cli.migrate.closed_terminal import LOG_FILE, redirect_after_hangup
 from pyetcd.cli.migrate.config import config_file, listen_urls, lock_data_dir, member_config, tls_flags, without_ports
 from pyetcd.cli.migrate.find_migration import takeover_lock
+from pyetcd.cli.migrate.mirror_settings import describe_for_config_file, explicit_settings, with_settings
 from pyetcd.cli.migrate.run_new_member import FinalTask, serve_mirror
 from pyetcd.cli.shutdown_signals import exit_on_next_signal, terminate_after_close
 from pyetcd.cli.startup_error import report_fatal_exit
@@ -32,7 +33,8 @@ from pyetcd.migrate.fencing.unblock_source_after_crash import leftover_fence_mes
 from pyetcd.migrate.methods.mirror.migration import Migration
 from pyetcd.migrate.methods.mirror.one_time_copy import check_can_copy_once, remove_migration_state, verify_and_detach
 from pyetcd.migrate.methods.mirror.status import summarize_data
-from pyetcd.migrate.preflight.flag_table import DEFAULT_QUOTA
+from pyetcd.migrate.preflight.adopted_settings import added_settings, unless_explicit
+from pyetcd.migrate.preflight.flag_table import DEFAULT_QUOTA, QUOTA, as_flags, format_flags
 from pyetcd.migrate.preflight.machine_checks import check_ports
 from pyetcd.migrate.preflight.results import OK
 from pyetcd.migrate.runner.control_socket import CommandHandler, ControlSocket
@@ -121,6 +123,7 @@ class StartCommand:
         migration = self._migration
         with ExitStack() as closing:
             self._prepare(closing)
+            self._apply_adopted_settings()
             if not self._config.quota_backend_bytes:
                 self._config = self._config._replace(quota_backend_bytes=self._state_file.get("quota", 0))
             command = self._command(str(self._options.data_dir.absolute()))
@@ -149,6 +152,15 @@ class StartCommand:
             )
         exit_process(status)
 
+    def _apply_adopted_settings(self) -> None:
+        explicit, migration = self._options.settings, self._migration
+        self._config = with_settings(self._config, added_settings(explicit, self._state_file))
+        if adopted := unless_explicit(self._state_file.get("adopted", {}), explicit):
+            self._log.info(f"mirror: adopted these settings of the source: {format_flags(adopted)}")
+            if path := config_file(self._choices.flags):
+                migration.options = replace(migration.options, start_warning=describe_for_config_file(path, adopted))
+                self._log.warn("mirror: settings", problem=migration.options.start_warning)
+
     def _restart(self) -> None:
         self._log.info("mirror: restarting to load the new copy of the source's data")
         keep_lock_across_exec(self._lock_fd)
@@ -161,10 +173,13 @@ class StartCommand:
         return f"The member has stopped. To start it as an ordinary server, run:\n{command}"
 
     def _command(self, data_dir: str = "") -> str:
-        """Return the command that starts the member as an ordinary server, with a quota that fits the data."""
+        """Return the command that starts the member as an ordinary server, with the settings that it has added."""
         argv = ["pyetcd", f"--data-dir={data_dir or self._choices.data_dir}", *self._choices.restart_flags]
-        quota = self._state_file.get("quota", 0)
-        if not 0 < (self._options.quota_bytes or DEFAULT_QUOTA) < quota or config_file(self._choices.flags):
+        if config_file(self._choices.flags):
+            return terminal_output.format_command(argv)
+        added, quota = added_settings(self._options.settings, self._state_file), self._state_file.get("quota", 0)
+        argv += as_flags(added)
+        if QUOTA in added or not 0 < (self._options.quota_bytes or DEFAULT_QUOTA) < quota:
             return terminal_output.format_command(argv)
         # The last flag wins over an earlier flag, but the server rejects a flag that is also in the environment.
         unset = f"env -u {QUOTA_VARIABLE} " if QUOTA_VARIABLE in os.environ else ""
@@ -298,7 +313,8 @@ class StartCommand:
         if passed:
             remove_migration_state(self._state_file)
         if self._args.json:
-            summary |= {"warnings": self._state_file.get("warnings", []), "start_command": self._command()}
+            warnings = [*self._state_file.get("warnings", []), *filter(None, [self._migration.options.start_warning])]
+            summary |= {"warnings": warnings, "start_command": self._command()}
             print(json.dumps({"passed": passed, "data_dir": self._choices.data_dir, **summary}))
         elif passed:
             print(terminal_output.describe_copy(summary, self._command()))
@@ -330,6 +346,7 @@ def _options(args: argparse.Namespace, choices: MemberSettings, config: Config) 
         ui=args.ui,
         listen_urls=() if args.once else listen_urls(config),
         tls=tls_flags(config),
+        settings=explicit_settings(choices.settings),
         quota_bytes=config.quota_backend_bytes,
         value_cache_bytes=config.value_cache_bytes,
         new_version=config.release.version,

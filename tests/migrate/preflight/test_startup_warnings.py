@@ -74,7 +74,7 @@ def test_one_time_copy_reports_an_alarm_and_raises_the_quota_in_the_start_comman
     client.put(b"k", b"v")
     client.call(ALARM, rpc.AlarmRequest(action="ACTIVATE", memberID=1, alarm="NOSPACE"), rpc.AlarmResponse)
     summary = copy_once(tmp_path, f"--from={source.endpoint}", "--quota-backend-bytes=1000")
-    assert [each.partition(":")[0] for each in summary["warnings"]] == ["alarms", "quota"]
+    assert [each.partition(":")[0] for each in summary["warnings"]] == ["alarms", "quota", "settings"]
     assert summary["start_command"].endswith(f"--quota-backend-bytes={1 << 30}")
 
 

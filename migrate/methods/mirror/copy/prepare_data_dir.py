@@ -133,8 +133,9 @@ class DataDirPreparer:
         if not self._has_member():
             self.checks.enforce()
         self.identity.adopt_or_verify()
+        facts = None if self._has_member() else self.checks.adopt_settings()
         with suppress(grpc.RpcError):  # The copy reports a source that rejects requests.
-            self.checks.run_once()
+            self.checks.run_once(facts)
         if not self.options.once:
             save_membership(self.source, self.state_file, self.options.endpoints)
         try:
