@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 import shlex
 from collections.abc import Iterator, Mapping
-from contextlib import suppress
 from typing import NamedTuple
 
 from pyetcd.remote_cluster.compaction import is_revision_compacted
@@ -13,7 +12,7 @@ from pyetcd.remote_cluster.compaction import is_revision_compacted
 from ..engine.origin import read_key
 from ..formatting import format_list
 from .context import Context
-from .facts import UNKNOWN, ClusterFacts
+from .facts import ClusterFacts
 from .flag_table import (
     CLIENT_TLS,
     COMPACTION_MODE,
@@ -35,16 +34,6 @@ SUBJECT = "settings"
 JWT_FLAG = "--auth-token=jwt,priv-key=jwt.key,sign-method=HS256"
 JWT_KEY = "Create the key once with '(umask 077; openssl rand -hex 32 > jwt.key)', and copy it to each member"
 KUBERNETES_COMPACTION_KEY = b"compact_rev_key"
-
-
-def needed_flags(source: ClusterFacts) -> list[str]:
-    """Return the flags with which a restored target can take the source's place."""
-    flags = []
-    with suppress(*UNKNOWN):  # The checks report a fact that cannot be read.
-        flags += as_flags(settings_for_target(source.settings))
-    with suppress(*UNKNOWN):
-        flags += [JWT_FLAG] * bool(source.auth_enabled)
-    return flags
 
 
 class Successor(NamedTuple):

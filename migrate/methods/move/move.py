@@ -28,7 +28,6 @@ from .plan import FENCES
 from .promotion import promote_target
 from .remote_target import RemoteTarget
 from .security import SecurityComparison
-from .seed import restore_commands
 from .startup import Announce, Startup
 from .switch import may_compact
 from .verification import TargetVerification, has_equal_data
@@ -54,6 +53,7 @@ class Move:
         target = RemoteTarget(link, self.verification, self._security)
         self.coordinator = CutoverCoordinator(target, state_file, self.fence, link.lock, self.errors)
         self._has_begun = Event()
+        self._startup: Startup | None = None
         self._tasks = [
             SupervisedThread(UNFENCE, self._update_fences, self.errors, interval=FENCE_SECONDS),
             SupervisedThread(HEALTH_CHECK, target.poll_health, self.errors, interval=FENCE_SECONDS),
@@ -74,7 +74,8 @@ class Move:
     def copy(self, announce: Announce) -> None:
         """Return when the target has its initial copy. Raises MigrateError, grpc.RpcError or OSError."""
         self._require_same_direction()
-        Startup(self._link, self._reader, self._security, announce).run()
+        self._startup = Startup(self._link, self._reader, self._security, announce)
+        self._startup.run()
         for each in self._tasks:
             each.start()
         if self.state_file.state is State.COPYING:
@@ -194,8 +195,8 @@ class Move:
         link, engine = self._link, self._link.engine
         yield "target", link.target.client.endpoints
         yield "prefix", format_key(self.options.prefix) or None
-        if self.options.seed and (seed := self.state_file.get("seed")):
-            yield "restore_commands", restore_commands(self.options.seed, self.options.client_urls, seed["token"])
+        if self._startup is not None and self.state_file.get("seed"):
+            yield from dict(self._startup.fields).items()
         if engine is None or state in (State.COPYING, State.DONE) or engine.destination.cluster is link.primary.client:
             return
         lag = link.origin.lag

@@ -3,14 +3,10 @@
 from __future__ import annotations
 
 import os
-import re
 import secrets
-import shlex
-from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 from queue import Empty, SimpleQueue
-from urllib.parse import urlsplit
 
 from pyetcd.base.durable_files import sync_directory
 from pyetcd.remote_cluster.client import ClusterClient
@@ -51,41 +47,6 @@ def save_seed(link: Link, path: Path, reader: SnapshotReader) -> None:
         partial.rename(path)
         sync_directory(path.parent)
     origin.retain(state_file.get("position"))
-
-
-def _members(client_urls: Sequence[str]) -> Iterator[tuple[str, str, str]]:
-    """Yield each member's name, client URL and peer URL, assuming that a peer port follows its client port."""
-    for number, url in enumerate(client_urls, 1):
-        parts = urlsplit(url if "://" in url else f"http://{url}")
-        host = parts.netloc.rpartition("@")[2].rpartition(":")[0]
-        if parts.scheme in ("http", "https") and parts.port:
-            yield f"m{number}", f"{parts.scheme}://{host}:{parts.port}", f"{parts.scheme}://{host}:{parts.port + 1}"
-        else:
-            yield f"m{number}", url, "http://localhost:2380"
-
-
-def restore_commands(file: Path, client_urls: Sequence[str], token: str) -> list[str]:
-    cluster = ",".join(f"{name}={peer}" for name, _, peer in _members(client_urls))
-    shared = f"--initial-cluster={cluster}", f"--initial-cluster-token=move-{token}"
-    return [
-        shlex.join(["etcdutl", "snapshot", "restore", str(file), f"--name={name}", f"--data-dir={name}.etcd"])
-        + f" {shlex.join([f'--initial-advertise-peer-urls={peer}', *shared])}"
-        for name, _, peer in _members(client_urls)
-    ]
-
-
-def start_commands(client_urls: Sequence[str], flags: Sequence[str]) -> list[str]:
-    commands = []
-    for name, client, peer in _members(client_urls):
-        urls = f"--listen-client-urls={_listener(client)}", f"--advertise-client-urls={client}"
-        words = "etcd", f"--name={name}", f"--data-dir={name}.etcd", *urls, f"--listen-peer-urls={_listener(peer)}"
-        commands.append(shlex.join([*words, *flags]))
-    return commands
-
-
-def _listener(url: str) -> str:
-    """Replace a host name, because etcd listens only on IP addresses and on localhost."""
-    return re.sub(r"^(https?://)(?!localhost:|[\d.]+:)[\w.-]+:", r"\g<1>0.0.0.0:", url)
 
 
 class RestoredTarget:

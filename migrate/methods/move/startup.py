@@ -2,34 +2,44 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Callable
 from contextlib import closing, suppress
 from pathlib import Path
+from typing import Any
 
-from pyetcd.remote_cluster.recent_errors import EXPECTED_ERRORS
+from pyetcd.remote_cluster.recent_errors import EXPECTED_ERRORS, describe_error
 
 from ...background_task_names import UNFENCE
 from ...engine.cluster_relation import ECHO_SECONDS, require_distinct
 from ...engine.new_target import check_same_prefix, examine_target
 from ...errors import MigrateError
+from ...formatting import capitalize_first
 from ...preflight.context import Step
 from ...preflight.facts import ClusterFacts
-from ...preflight.results import BLOCKER, WARNING
+from ...preflight.flag_table import as_flags, format_flags
+from ...preflight.results import BLOCKER, OK, WARNING
 from ...preflight.table import run_checks
-from ...preflight.target_settings import JWT_FLAG, JWT_KEY, needed_flags
+from ...preflight.target_settings import JWT_KEY
 from ...state.states import State
 from .link import Link
+from .member_scripts import JWT_FILE, write_scripts
 from .options import SnapshotReader
 from .plan import connected_facts, move_context, not_kept
 from .security import SecurityComparison
-from .seed import RestoredTarget, restore_commands, save_seed, start_commands
+from .seed import RestoredTarget, save_seed
+from .target_setup import TargetSetup, plan_target
 
 Announce = Callable[[str, list[str]], object]
 """Shows the operator a sentence, followed by a list of commands or items."""
 
 
 class Startup:
-    """The first steps of a move's process. Nothing is written to a cluster before the checks have passed."""
+    """The first steps of a move's process. Nothing is written to a cluster before the checks have passed.
+
+    Attributes:
+        fields: The fields of the status that apply while the move waits for its target.
+    """
 
     def __init__(self, link: Link, reader: SnapshotReader, security: SecurityComparison, announce: Announce) -> None:
         self._link = link
@@ -38,6 +48,7 @@ class Startup:
         self._security = security
         self._announce = announce
         self._logged: set[str] = set()
+        self.fields: dict[str, Any] = {}
 
     def run(self) -> None:
         """Return when the engine runs. Raises MigrateError, grpc.RpcError or OSError."""
@@ -93,18 +104,8 @@ class Startup:
         save_seed(link, seed, self._reader)
         if state_file.get("passwords") is None:
             self._security.record_seed(seed)
-        flags = needed_flags(source)
-        self._announce(
-            f"The seed is in {seed}. Leave this command running. Copy the seed to each member of the target, restore "
-            "it there, and start etcd on the restored directory. Do not add --bump-revision, which changes the "
-            "revision numbers. Adapt the names and peer URLs in these commands:",
-            restore_commands(seed, link.options.client_urls, state_file.get("seed")["token"]),
-        )
-        advice = f" The JWT key makes the target reject old auth tokens. {JWT_KEY}." if JWT_FLAG in flags else ""
-        self._announce(
-            f"Then start the members.{advice} Add the source's TLS flags:",
-            start_commands(link.options.client_urls, flags),
-        )
+        options, token = link.options, state_file.get("seed")["token"]
+        self._describe_setup(plan_target(seed, token, options.client_urls, options.target_access, source))
         link.progress.begin_phase("waiting for the target")
         with closing(RestoredTarget(link)) as restored:
             restored.wait()
@@ -112,6 +113,41 @@ class Startup:
             link.identify(link.target).refresh()  # Each endpoint is verified when it is first used.
             state_file.save(seed=None)
             link.replicate()
+
+    def _describe_setup(self, setup: TargetSetup) -> None:
+        self.fields["restore_commands"] = setup.restore_commands()
+        try:
+            scripts = write_scripts(setup)
+        except (OSError, UnicodeError) as error:
+            advice = f". They need a JWT key. {JWT_KEY}" if setup.jwt_flag else ""
+            problem = f"{describe_error(error)}. Use the following commands instead{advice}"
+            self._link.errors.warn("cannot write the scripts of the target's members", problem)
+        else:
+            self.fields["member_scripts"] = [str(each.absolute()) for each in scripts]
+            files = f"the seed, {setup.seed.with_name(JWT_FILE)}" if setup.jwt_flag else "the seed"
+            self._announce(
+                f"The seed is in {setup.seed}. Copy {files} and the member's script into one directory on each new "
+                "machine. Check the paths at the top of the script, and run it:",
+                [
+                    f"sh {shlex.quote(str(path))}  # {each.client_url}"
+                    for path, each in zip(scripts, setup.members, strict=True)
+                ],
+            )
+        if setup.settings:
+            self._announce("The target gets these settings of the source:", [format_flags(setup.settings)])
+        if setup.omitted:
+            flags = " ".join(f"--{name}" for name in setup.omitted)
+            self._announce("It does not get these flags, which you can pass to the scripts:", [flags])
+        self._announce(
+            "To do without the scripts, restore the seed on each member. Do not add --bump-revision, which changes "
+            "the revision numbers:",
+            setup.restore_commands(),
+        )
+        old, new = (as_flags({**setup.settings, **setup.tls}, for_3_5=each) for each in (True, False))
+        renamed = shlex.join(word for word in old if word not in new)
+        note = f" (etcd 3.5 needs these older names instead: {renamed})" if renamed else ""
+        self._announce(f"Then start the members{note}:", setup.start_commands())
+        self._announce("Leave this command running. It waits for the target.", [])
 
     def _adopt_source(self) -> None:
         link, options = self._link, self._link.options
@@ -131,6 +167,10 @@ class Startup:
         for each in warnings:
             if each.text not in self._logged:
                 self._link.errors.warn(each.subject, each.text)
+                self._logged.add(each.text)
+        for each in findings:
+            if (each.subject, each.level) == ("compaction", OK) and each.text not in self._logged:
+                self._announce(f"{capitalize_first(each.text)}.", [])  # It is unknown, but nothing suggests a problem.
                 self._logged.add(each.text)
         if blockers := [each.text for each in findings if each.level == BLOCKER]:
             raise MigrateError("; ".join(dict.fromkeys(blockers)))

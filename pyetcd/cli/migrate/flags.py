@@ -50,8 +50,8 @@ def build_migrate_parser() -> CommandParser:
         pyetcd migrate start --from http://10.0.0.1:2379 --to http://10.0.1.1:2379 \\
           --seed seed.db
 
-        # Start the target with the printed commands, and stop any backup of the
-        # source. Then cut over in a second terminal.
+        # Start the target with the scripts m1.sh, ..., and stop any backup of
+        # the source. Then cut over in a second terminal.
         pyetcd migrate cutover --proxy etcd-proxy --dry-run
         pyetcd migrate cutover --proxy etcd-proxy
 
@@ -441,8 +441,9 @@ def _target_flags(parser: argparse.ArgumentParser) -> None:
     add(
         "--seed",
         metavar="FILE",
-        help="With --to, save a snapshot as FILE, and wait until you have restored the target from it. This keeps "
-        "revisions, versions, users and passwords. Without this option, the target must be running and empty.",
+        help="With --to, save a snapshot as FILE, write a script for each member of the target next to it, and wait "
+        "until you have run the scripts. This keeps revisions, versions, users and passwords. Without this option, "
+        "the target must be running and empty.",
     )
     add("--prefix", default="", metavar="PREFIX", help="With --to, move only the keys with this prefix.")
     add_connection_flags(parser, "to-", "the target")

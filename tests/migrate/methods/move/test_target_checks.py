@@ -1,6 +1,5 @@
 """The checks of a move's target, against real servers."""
 
-import shlex
 import subprocess
 from contextlib import ExitStack, closing
 
@@ -9,10 +8,11 @@ from pyetcd.migrate.compare.voters import compare_voters
 from pyetcd.migrate.fencing.migration_lock import COMPLETED_PREFIX, LOCK_PREFIX
 from pyetcd.migrate.methods.move.options import MoveOptions
 from pyetcd.migrate.methods.move.plan import connected_facts, move_context
-from pyetcd.migrate.methods.move.seed import start_commands
+from pyetcd.migrate.methods.move.target_setup import plan_target
+from pyetcd.migrate.preflight.flag_table import as_flags
 from pyetcd.migrate.preflight.replication_rate import judge_rate
 from pyetcd.migrate.preflight.table import run_checks
-from pyetcd.migrate.preflight.target_settings import JWT_FLAG, needed_flags
+from pyetcd.migrate.preflight.target_settings import JWT_FLAG
 
 from pyetcd.remote_cluster.client import AccessSettings, ClusterClient
 from tests.migrate.migration_process import upstream_server
@@ -51,9 +51,8 @@ def test_default_target_gets_warnings_that_the_printed_flags_resolve(tmp_path):
         assert "--auto-compaction-retention=1h" in found["compaction"]
         (tmp_path / "jwt.key").write_text("0" * 64)
         with closing(ClusterClient([source.endpoint], ROOT)) as client:
-            flags = [
-                each.replace("jwt.key", f"{tmp_path}/jwt.key") for each in needed_flags(connected_facts(client, ""))
-            ]
+            setup = plan_target(tmp_path, "", [target.endpoint], ROOT, connected_facts(client, ""))
+        flags = *as_flags(setup.settings), setup.jwt_flag.replace("jwt.key", f"{tmp_path}/jwt.key")
         with upstream_server(tmp_path / "advised", *flags) as target:
             enable_auth(target)
             assert problems("cutover", source, target) == {}
@@ -96,20 +95,6 @@ def test_voter_is_unchecked_while_it_is_down_and_differs_if_it_has_another_snaps
         client.revision()  # The member list now has the new client URL.
         [different], [] = compare_voters(client)
         assert outdated.endpoint in different and "revision 2 instead of 3" in different
-
-
-@pytest.mark.parametrize(
-    ("host", "listener"),
-    [("10.0.0.1", "10.0.0.1"), ("[::1]", "[::1]"), ("localhost", "localhost"), ("a.test", "0.0.0.0")],
-)
-def test_start_command_listens_on_an_address_that_etcd_accepts(host, listener):
-    [command] = start_commands([f"https://{host}:2379"], ["--flag=a b"])
-    expected = (
-        f"--listen-peer-urls=https://{listener}:2380",
-        f"--advertise-client-urls=https://{host}:2379",
-        "--flag=a b",
-    )
-    assert set(expected) < set(shlex.split(command))
 
 
 @pytest.mark.parametrize(
