@@ -127,6 +127,7 @@ STATUS: Fields = {
     "prefix": ("Prefix", str),
     "serves": ("Client URLs", _addresses),
     "copy": ("Copy", lambda copy: f"{copy['what']} {format_copy(copy)}"),
+    "waiting_for": ("Waiting for", "\n".join),
     "member_scripts": ("Member scripts", "\n".join),
     "restore_commands": ("Restore with", "\n".join),
     "revision": ("Revision", str),

@@ -34,7 +34,8 @@ class MigrationRenderer:
         tenth = 10 * copy["done"] // copy["total"] if copy.get("total") else None
         found = (verify.get("running"), verify.get("passed"))
         last = status.get("last_error")
-        return state(status), status["state"], copy.get("what"), tenth, found, tuple(stall_lines(status)), last
+        reasons = (*status.get("waiting_for", ()), *stall_lines(status))
+        return state(status), status["state"], copy.get("what"), tenth, found, reasons, last
 
     def line(self, status: dict[str, Any]) -> str:
         parts = [state(status)]
@@ -44,6 +45,7 @@ class MigrationRenderer:
             parts.append(f"revision {status['revision']}, lag {status['lag_revisions']}{_trend(status)}")
         if "verify" in status:
             parts.append(f"verify: {format_verification(status['verify'])}")
+        parts += [f"waiting for {reason}" for reason in status.get("waiting_for", ())]
         parts += stall_lines(status)
         if status.get("last_error"):
             parts.append(f"last error{format_error_age(status)}: {status['last_error']}")
@@ -59,6 +61,8 @@ def render_status(status: dict[str, Any], lags: list[int]) -> RenderableType:
         rows.add_row("source", status["endpoint"] + (f" (or {', '.join(others)})" if others else ""))
     if "copy" in status:
         _add_copy(rows, status["copy"])
+    for reason in status.get("waiting_for", ()):
+        rows.add_row("waiting for", Text(reason))
     if "revision" in status:
         rows.add_row("revision", f"{status['revision']:,} of {status['revision'] + status['lag_revisions']:,}")
         _add_lag(rows, lags, f"{status['lag_revisions']:,} revisions, {status['lag_seconds']:.1f} s{_trend(status)}")

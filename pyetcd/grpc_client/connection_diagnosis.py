@@ -14,6 +14,11 @@ from .https import http_get
 from .sockets import is_local_failure, open_socket
 from .unsupported_keys import describe_unsupported_key
 
+
+class NotListening(str):
+    """The cause of a failed connection that a server has before it is started."""
+
+
 SECONDS = 1.5  # the timeout of each probe
 PEER_PORT = ":2380"
 WRONG_NAME = (62, 64)  # OpenSSL's verification codes for a host name and an IP address that do not match
@@ -55,18 +60,20 @@ def _diagnose_address(endpoint: Endpoint) -> str:
     try:
         open_socket(endpoint, None, SECONDS).close()
     except (socket.gaierror, UnicodeError):
-        return "the host name cannot be resolved. Check its spelling"
+        return NotListening("the host name cannot be resolved. Check its spelling")
     except FileNotFoundError:
-        return "the socket file does not exist. Check the path, and that the server is running"
+        return NotListening("the socket file does not exist. Check the path, and that the server is running")
     except ConnectionRefusedError:
-        return "connection refused, so nothing listens at this address. Check the port, and that the server is running"
+        return NotListening(
+            "connection refused, so nothing listens at this address. Check the port, and that the server is running"
+        )
     except TimeoutError:
-        return "the connection timed out. Check the address, and that no firewall blocks the port"
+        return NotListening("the connection timed out. Check the address, and that no firewall blocks the port")
     except OSError as error:
-        suspects = "the address and the network"
+        cause = f"cannot connect ({error.strerror or error})"
         if is_local_failure(error):
-            suspects = "this machine's free memory, free ports and limit on open files"
-        return f"cannot connect ({error.strerror or error}). Check {suspects}"
+            return f"{cause}. Check this machine's free memory, free ports and limit on open files"
+        return NotListening(f"{cause}. Check the address and the network")
     return ""
 
 
@@ -121,15 +128,15 @@ def _diagnose_tls(endpoint: Endpoint, error: Exception, prefix: str) -> str:
             "the server ended the TLS connection, probably because it requires a client certificate from a CA that it "
             f"trusts. Check --{prefix}cert and --{prefix}key"
         )
-    return "the server does not use TLS. Use http:// instead of https://"
+    return "the server does not use TLS. Use http:// instead of https://, or start the server with https:// URLs"
 
 
 def _explain_verification(error: ssl.SSLCertVerificationError, prefix: str) -> str:
     detail = error.verify_message.rstrip(".")
     if error.verify_code in WRONG_NAME:
         return (
-            f"the server's TLS certificate is for another name ({detail}). Connect to a name in the certificate, or "
-            f"pass that name with --{prefix}tls-server-name"
+            f"the server's TLS certificate is for another name ({detail}). Reissue it for this address, connect to a "
+            f"name in the certificate, or pass that name with --{prefix}tls-server-name"
         )
     if error.verify_code in WRONG_TIME:
         return (

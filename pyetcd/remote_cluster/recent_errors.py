@@ -99,16 +99,17 @@ class ErrorTracker:
 
     # -- stalled components -------------------------------------------------------------------------------------------
 
-    def mark_stalled(self, component: str, problem: Exception) -> None:
+    def mark_stalled(self, component: str, problem: Exception, *, logs: bool = True) -> None:
         """Mark ``component`` as stalled by the error ``problem``, until ``mark_recovered`` is called.
 
-        If the component is already stalled, the stall keeps its original start time.
+        If the component is already stalled, the stall keeps its original start time. If ``logs`` is false, the caller
+        reports the problem.
         """
         why = describe_error(problem)
         stall = {"what": self._identifiers.get(component, component), "name": component, "since": time.time()}
         with self._lock:
             self._stalled.setdefault(component, stall)["why"] = why
-        if not self._remember(f"{component}: {why}"):
+        if not (self._remember(f"{component}: {why}") and logs):
             return
         if isinstance(problem, EXPECTED_ERRORS):
             self.log.warn(f"{self._operation}: stalled, retrying: {component}", problem=why)

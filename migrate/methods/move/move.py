@@ -196,7 +196,7 @@ class Move:
         yield "target", link.target.client.endpoints
         yield "prefix", format_key(self.options.prefix) or None
         if self._startup is not None and self.state_file.get("seed"):
-            yield from dict(self._startup.fields).items()
+            yield from self._startup.waiting_fields().items()
         if engine is None or state in (State.COPYING, State.DONE) or engine.destination.cluster is link.primary.client:
             return
         lag = link.origin.lag

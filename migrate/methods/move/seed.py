@@ -7,15 +7,17 @@ import secrets
 from contextlib import suppress
 from pathlib import Path
 from queue import Empty, SimpleQueue
+from threading import Event
 
+import grpc
 from pyetcd.base.durable_files import sync_directory
-from pyetcd.remote_cluster.client import ClusterClient
+from pyetcd.remote_cluster.client import ClusterClient, is_retryable
 from pyetcd.remote_cluster.cluster_fingerprint import has_change
 from pyetcd.remote_cluster.errors import ClusterUnavailable, WrongCluster
+from pyetcd.remote_cluster.recent_errors import EXPECTED_ERRORS
 from pyetcd.remote_cluster.snapshot import download_snapshot
 from pyetcd.remote_cluster.supervised_thread import SupervisedThread
 
-from ...background_task_names import SEEDED_TARGET
 from ...engine.cluster_relation import may_be_same_cluster, require_distinct
 from ...engine.leases import LONG_TTL, RENEW_SECONDS, renew_leases
 from ...engine.new_target import starting_state
@@ -23,6 +25,9 @@ from ...engine.origin import count_keys
 from ...errors import MigrateError
 from .link import Link
 from .options import SnapshotReader
+from .wait_reasons import NO_QUORUM, WaitReasons
+
+DIAGNOSIS_SECONDS = 1.0
 
 
 def save_seed(link: Link, path: Path, reader: SnapshotReader) -> None:
@@ -53,45 +58,69 @@ class RestoredTarget:
     """Waits for the target, and renews the snapshot's short leases there from its first moment until ``close``.
 
     The leases begin to expire when the target elects a leader. Each endpoint has a thread, so that a member that is
-    still down delays nothing.
+    still down delays nothing. A second thread finds out why the member does not respond, which can take seconds.
     """
 
-    def __init__(self, link: Link) -> None:
+    def __init__(self, link: Link, reasons: WaitReasons) -> None:
         self._link = link
+        self._reasons = reasons
         self._revision: int = link.state_file.get("position")
         self._leases: list[int] = link.state_file.get("destination")["leases"][
             : link.state_file.get("seed")["short_leases"]
         ]
         self._changes = {bytes.fromhex(key): each for key, each in link.state_file.get("seed")["changes"].items()}
         self._found: SimpleQueue[str] = SimpleQueue()
-        self._threads = [self._start(endpoint) for endpoint in link.target.client.endpoints]
+        self._threads = [each for endpoint in link.target.client.endpoints for each in self._start(endpoint)]
 
     def wait(self) -> None:
         while True:
             self._link.lock.raise_if_shutting_down()
             with suppress(Empty):
                 self._link.target.client.switch_to(self._found.get(timeout=RENEW_SECONDS))
+                self._reasons.close()
                 return
 
     def close(self) -> None:
+        self._reasons.close()
         for each in self._threads:
             each.stop()
 
-    def _start(self, endpoint: str) -> SupervisedThread:
-        member = self._link.target.client.for_endpoint(endpoint)
+    def _start(self, endpoint: str) -> list[SupervisedThread]:
+        member, responds = self._link.target.client.for_endpoint(endpoint), Event()
 
-        def step() -> None:
+        def renew() -> None:
             # A login at a member that is down would block the logins of the other threads.
             if member.unauthenticated_header() is None:
+                responds.clear()
                 return
-            with suppress(ClusterUnavailable):  # The target has no leader yet.
+            responds.set()
+            try:
                 self._require_restored(member)
                 renew_leases(member, self._leases)
+            except ClusterUnavailable:
+                self._reasons.waits(endpoint, NO_QUORUM)
+            except EXPECTED_ERRORS as error:
+                if isinstance(error, grpc.RpcError) and is_retryable(error):
+                    self._reasons.waits(endpoint, NO_QUORUM)
+                else:
+                    self._reasons.failed(endpoint, error)
+            else:
                 self._found.put(endpoint)
 
-        thread = SupervisedThread(f"{SEEDED_TARGET} at {endpoint}", step, self._link.errors, interval=RENEW_SECONDS)
-        thread.start()
-        return thread
+        def explain() -> None:
+            if not responds.is_set():
+                (cause,) = member.diagnose([endpoint])
+                if not responds.is_set():
+                    self._reasons.diagnosed(endpoint, cause)
+
+        errors = self._link.errors
+        threads = [
+            SupervisedThread(f"renewing the seed's leases at {endpoint}", renew, errors, interval=RENEW_SECONDS),
+            SupervisedThread(f"diagnosing {endpoint}", explain, errors, interval=DIAGNOSIS_SECONDS),
+        ]
+        for each in threads:
+            each.start()
+        return threads
 
     def _require_restored(self, member: ClusterClient) -> None:
         found = [has_change(member, key, revision) for key, revision in self._changes.items()]

@@ -29,17 +29,14 @@ from .plan import connected_facts, move_context, not_kept
 from .security import SecurityComparison
 from .seed import RestoredTarget, save_seed
 from .target_setup import TargetSetup, plan_target
+from .wait_reasons import WaitReasons
 
 Announce = Callable[[str, list[str]], object]
 """Shows the operator a sentence, followed by a list of commands or items."""
 
 
 class Startup:
-    """The first steps of a move's process. Nothing is written to a cluster before the checks have passed.
-
-    Attributes:
-        fields: The fields of the status that apply while the move waits for its target.
-    """
+    """The first steps of a move's process. Nothing is written to a cluster before the checks have passed."""
 
     def __init__(self, link: Link, reader: SnapshotReader, security: SecurityComparison, announce: Announce) -> None:
         self._link = link
@@ -48,7 +45,12 @@ class Startup:
         self._security = security
         self._announce = announce
         self._logged: set[str] = set()
-        self.fields: dict[str, Any] = {}
+        self._fields: dict[str, Any] = {}
+        self._reasons: WaitReasons | None = None
+
+    def waiting_fields(self) -> dict[str, Any]:
+        """Return the fields of the status that apply while the move waits for its target."""
+        return {"waiting_for": (self._reasons and self._reasons.normal()) or None, **self._fields}
 
     def run(self) -> None:
         """Return when the engine runs. Raises MigrateError, grpc.RpcError or OSError."""
@@ -107,7 +109,9 @@ class Startup:
         options, token = link.options, state_file.get("seed")["token"]
         self._describe_setup(plan_target(seed, token, options.client_urls, options.target_access, source))
         link.progress.begin_phase("waiting for the target")
-        with closing(RestoredTarget(link)) as restored:
+        has_leases = bool(state_file.get("destination")["leases"])
+        self._reasons = WaitReasons(link.errors, lambda text: self._announce(text, []), has_leases=has_leases)
+        with closing(RestoredTarget(link, self._reasons)) as restored:
             restored.wait()
             self._check("start", source, ClusterFacts(link.target.client))
             link.identify(link.target).refresh()  # Each endpoint is verified when it is first used.
@@ -115,7 +119,7 @@ class Startup:
             link.replicate()
 
     def _describe_setup(self, setup: TargetSetup) -> None:
-        self.fields["restore_commands"] = setup.restore_commands()
+        self._fields["restore_commands"] = setup.restore_commands()
         try:
             scripts = write_scripts(setup)
         except (OSError, UnicodeError) as error:
@@ -123,7 +127,7 @@ class Startup:
             problem = f"{describe_error(error)}. Use the following commands instead{advice}"
             self._link.errors.warn("cannot write the scripts of the target's members", problem)
         else:
-            self.fields["member_scripts"] = [str(each.absolute()) for each in scripts]
+            self._fields["member_scripts"] = [str(each.absolute()) for each in scripts]
             files = f"the seed, {setup.seed.with_name(JWT_FILE)}" if setup.jwt_flag else "the seed"
             self._announce(
                 f"The seed is in {setup.seed}. Copy {files} and the member's script into one directory on each new "
@@ -147,7 +151,7 @@ class Startup:
         renamed = shlex.join(word for word in old if word not in new)
         note = f" (etcd 3.5 needs these older names instead: {renamed})" if renamed else ""
         self._announce(f"Then start the members{note}:", setup.start_commands())
-        self._announce("Leave this command running. It waits for the target.", [])
+        self._announce("Leave this command running.", [])
 
     def _adopt_source(self) -> None:
         link, options = self._link, self._link.options

@@ -49,10 +49,10 @@ class Move(Program):
         assert result["exit_status"] == 1, result
         return result["stderr"]
 
-    def restore_target(self, *flags):
+    def restore_target(self, *flags, waits=True):
         """Run the printed restore command, and start the target."""
         words = shlex.split(re.findall(r"etcdutl (snapshot restore .*)", self.log_text(0))[-1])
         restore = [require_tool("etcdutl"), *words, *flags, f"--data-dir={self.target.data_dir}"]
         subprocess.run(restore, check=True, capture_output=True)
         self.target.start()
-        assert until(lambda: "revision" in self.status()), self.log_text(0)
+        assert not waits or until(lambda: "revision" in self.status()), self.log_text(0)
