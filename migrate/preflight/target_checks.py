@@ -77,7 +77,8 @@ def check_seed(context: MoveContext) -> Iterator[Finding]:
     elif shutil.disk_usage(seed.parent).free < context.size:
         yield Finding("seed", BLOCKER, f"{seed} needs {format_size(context.size)}; free some space on that disk")
     elif context.source.auth_enabled and not context.has_target_login:
-        yield Finding("seed", BLOCKER, "the target will have the source's users, so pass --to-user and its password")
+        text = "the target will have the source's users, so pass --to-user and its password, or --to-same-credentials"
+        yield Finding("seed", BLOCKER, text)
     else:
         yield Finding("seed", OK, f"the snapshot has about {format_size(context.size)}; the target is checked later")
 

@@ -10,7 +10,10 @@ from pyetcd.remote_cluster.connection_flags import add_connection_flags
 from pyetcd.server.datadir.revision_bump import CLOCK, Bump
 
 FENCES = ("auth", "nospace", "corrupt", "command", "none")
-MOVE_OPTIONS = ("seed", "prefix", "to_user", "to_cacert", "to_cert", "accept_renumbering", "accept_auth_differences")
+MOVE_OPTIONS = (
+    "seed", "prefix", "to_user", "to_cacert", "to_cert", "to_same_credentials", "accept_renumbering",
+    "accept_auth_differences",
+)  # fmt: skip
 CONSENTS = {
     "accept-unfenced-clients": "Continue even if the fence cannot stop some clients of the previous primary, such as "
     "clients that log in as root. Their writes can be lost, and their locks can get a second holder.",
@@ -446,6 +449,12 @@ def _target_flags(parser: argparse.ArgumentParser) -> None:
         "the target must be running and empty.",
     )
     add("--prefix", default="", metavar="PREFIX", help="With --to, move only the keys with this prefix.")
+    add(
+        "--to-same-credentials",
+        action="store_true",
+        help="Connect to the target with the source's TLS options, user and password, including those from ETCDCTL_* "
+        "variables. Each other option that begins with --to- takes precedence.",
+    )
     add_connection_flags(parser, "to-", "the target")
     _consent_flags(parser, "accept-renumbering", "accept-auth-differences", "allow-shared-compaction")
 

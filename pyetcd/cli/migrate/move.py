@@ -10,6 +10,7 @@ import sys
 import time
 from collections.abc import Sequence
 from contextlib import ExitStack
+from dataclasses import replace
 from pathlib import Path
 from threading import Thread
 
@@ -37,6 +38,7 @@ from pyetcd.migrate.ui import reports
 from pyetcd.migrate.ui.progress_bar import copy_progress, show_progress, verify_progress
 from pyetcd.operations.logs.logger import Logger, LogOutput
 from pyetcd.remote_cluster.connection_flags import access_from_args, split_endpoints
+from pyetcd.remote_cluster.connection_settings import AccessSettings
 from pyetcd.remote_cluster.recent_errors import EXPECTED_ERRORS, describe_error
 from pyetcd.server.datadir.classify import MOVE_KINDS
 from pyetcd.server.datadir.import_snapshot import SnapshotInspector
@@ -70,13 +72,14 @@ def _options(args: argparse.Namespace, server_flags: Sequence[str]) -> MoveOptio
         raise MigrateError("--seed is empty; pass a file name, or omit --seed for a target that is already running")
     if args.seed and args.prefix:
         raise MigrateError("cannot use --seed with --prefix, because a snapshot has all keys; remove one of them")
+    access = access_from_args(args)
     return MoveOptions(
         endpoints=tuple(split_endpoints(args.source)),
         name="of a move",
         client_urls=tuple(split_endpoints(args.to)),
         data_dir=Path(args.data_dir or DEFAULT_DIRECTORY),
-        access=access_from_args(args),
-        target_access=access_from_args(args, "to-"),
+        access=access,
+        target_access=target_access(args, access),
         max_rate=args.max_rate,
         once=args.once,
         accept_v2_loss=args.accept_v2_loss,
@@ -87,6 +90,26 @@ def _options(args: argparse.Namespace, server_flags: Sequence[str]) -> MoveOptio
         accept_renumbering=args.accept_renumbering,
         accept_auth_differences=args.accept_auth_differences,
         allow_shared_compaction=args.allow_shared_compaction,
+    )
+
+
+def target_access(args: argparse.Namespace, source: AccessSettings) -> AccessSettings:
+    """Return the target's credentials. A certificate stays with its key, and a password with its user."""
+    if not args.to_same_credentials:
+        return access_from_args(args, "to-")
+    has_password = args.to_password or args.to_password_file
+    user = args.to_user or (source.user if has_password else "")
+    own = access_from_args(argparse.Namespace(**vars(args) | {"to_user": user}), "to-")
+    login, pair = own if own.user else source, own if own.certificate or own.key else source
+    return replace(
+        own,
+        user=login.user,
+        password=login.password,
+        password_file=login.password_file,
+        ca=own.ca or source.ca,
+        certificate=pair.certificate,
+        key=pair.key,
+        server_name=own.server_name or source.server_name,
     )
 
 
