@@ -90,3 +90,9 @@ def stall_name(stall: Mapping[str, object]) -> str:
     """
     # A migration process of an older version reports only the identifier.
     return str(stall.get("name", stall["what"]))
+
+
+def abridge_warning(warning: str) -> str:
+    """Shorten the long warning about client changes, for every output after the first. Other warnings are unchanged."""
+    summary, found, _ = warning.partition(" can break clients. ")
+    return f"{summary} can break clients. For the list, run 'pyetcd migrate status --json'" if found else warning

@@ -12,6 +12,7 @@ from functools import partial
 from typing import Any
 
 from ..formatting import (
+    abridge_warning,
     format_copy,
     format_count,
     format_duration,
@@ -152,7 +153,7 @@ STATUS: Fields = {
     "route_error": ("ERROR", str),
     "stands_still": ("Stalled", _stalls),
     "suspended": ("Suspended", str),
-    "warnings": ("Warnings at startup", "\n".join),
+    "warnings": ("Warnings at startup", lambda texts: "\n".join(map(abridge_warning, texts))),
     "failure": ("Failure", str),
     "last_error": ("Last error", str),
     "last_error_at": ("Last error time", format_past),

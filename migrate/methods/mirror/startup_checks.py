@@ -11,6 +11,7 @@ from contextlib import suppress
 from pyetcd.remote_cluster.client import ClusterClient
 from pyetcd.remote_cluster.recent_errors import Log
 
+from ...formatting import abridge_warning
 from ...preflight.adopted_settings import added_settings, settings_to_adopt, unless_explicit
 from ...preflight.context import Context
 from ...preflight.facts import ClusterFacts
@@ -81,9 +82,11 @@ class StartupChecks:
     def _report(self, findings: Iterable[Finding]) -> list[str]:
         """Log the problems that this process has not logged yet, and return the text of every problem."""
         problems = [each for each in findings if each.level != OK]
+        saved = self._state_file.get("warnings", ())
         for each in problems:
             if each not in self._logged:
-                self._log.warn(f"mirror: {each.subject}", problem=each.text)
+                text = abridge_warning(each.text) if str(each) in saved else each.text
+                self._log.warn(f"mirror: {each.subject}", problem=text)
         self._logged.update(problems)
         return list(map(str, problems))
 

@@ -27,6 +27,7 @@ from pyetcd.cli.migrate.next_command import start_command
 from pyetcd.cli.migrate.terminal_output import RESUME, LogFile, indented, print_paragraphs
 from pyetcd.migrate.errors import MigrateError
 from pyetcd.migrate.fencing.unblock_source_after_crash import leftover_fence_message
+from pyetcd.migrate.formatting import abridge_warning
 from pyetcd.migrate.methods.move.move import Move
 from pyetcd.migrate.methods.move.options import MoveOptions
 from pyetcd.migrate.methods.move.plan import make_move_plan
@@ -209,7 +210,8 @@ class MoveCommand:
             print(json.dumps(summary))
         elif summary["passed"]:
             headline = "The copy is complete and matches the source. The source was not modified."
-            print_paragraphs(headline, reports.format_summary(summary), reports.format_warnings(summary))
+            warnings = {"warnings": list(map(abridge_warning, summary["warnings"]))}
+            print_paragraphs(headline, reports.format_summary(summary), reports.format_warnings(warnings))
         else:
             print(reports.format_verification_result(summary["verify"], terminal=True))
             print(

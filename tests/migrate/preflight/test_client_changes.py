@@ -13,6 +13,7 @@ from pyetcd.migrate.preflight import table
 from pyetcd.migrate.preflight.client_changes import SUBJECT, check_export
 from pyetcd.migrate.preflight.context import Context
 from pyetcd.migrate.preflight.facts import ClusterFacts
+from pyetcd.migrate.ui.reports import format_status
 
 from pyetcd.launch.program import Program
 from pyetcd.pb import rpc_pb2 as rpc
@@ -99,6 +100,13 @@ def test_seeded_move_lists_the_possible_changes_without_a_warning_until_the_targ
     (found,) = findings("move", "plan", cluster("3.6.14"), "")
     assert (found.level, topics(found)) == ("ok", [KEYS_ONLY]) and "not known yet" in found.text
     assert findings("move", "plan", cluster("3.7.1", auth=True), "") == []
+
+
+@pytest.mark.parametrize("terminal", [False, True])
+def test_status_names_the_versions_without_repeating_the_list_of_changes(terminal):
+    (found,) = findings("move", "start", cluster("3.5.33"), "3.7.1")
+    text = format_status({"warnings": [str(found), "other. Warning"]}, terminal=terminal)
+    assert topics(found) and not topics(text) and "3.5.33 to 3.7.1" in text and "other. Warning" in text
 
 
 def test_change_that_pyetcd_does_not_emulate_is_named_when_pyetcd_takes_over():
