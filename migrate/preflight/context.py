@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Literal
+from typing import Literal, Protocol
 
 from pyetcd.base.emulated_versions import CURRENT
 
@@ -16,6 +16,16 @@ from .tls_comparison import TLSFlags
 
 Method = Literal["mirror", "replace", "move"]
 Step = Literal["plan", "start", "resume", "cutover", "rollback", "complete"]
+
+
+class ClientProxy(Protocol):
+    """The proxies through which the clients connect."""
+
+    def problems(self, source_url: str) -> list[str]:
+        """Return why a proxy does not respond."""
+
+    def count_streams(self) -> int | None:
+        """Return the number of the clients' streams in the proxies, or None if that is unknown."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -30,6 +40,7 @@ class Context:
     fence: str = ""  # the value of --fence, or "" if there will be no cutover
     copy: str = "auto"
     accept_v2_loss: bool = False
+    proxy: ClientProxy | None = None
     # The remaining fields describe the new members.
     quota_bytes: int | None = 0  # --quota-backend-bytes, or None if they should inherit a quota that is unknown
     value_cache_bytes: int = -1  # --value-cache-bytes, or a negative number for the default

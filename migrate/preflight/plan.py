@@ -15,7 +15,7 @@ from pyetcd.base.emulated_versions import CURRENT
 from pyetcd.remote_cluster.client import ClusterClient
 
 from .adopted_settings import settings_to_adopt
-from .context import Context
+from .context import ClientProxy, Context
 from .detect_source_clients import SourceUsage
 from .facts import ClusterFacts
 from .flag_table import QUOTA, FlagValues
@@ -146,6 +146,7 @@ def make_plan(
     new_version: str = CURRENT.version,
     settings: FlagValues | None = None,
     adopted: FlagValues | None = None,
+    proxy: ClientProxy | None = None,
 ) -> Plan:
     """Check the source cluster and this machine, and return the migration plan. The function changes nothing.
 
@@ -165,6 +166,7 @@ def make_plan(
         new_version: The etcd version that the new member emulates.
         settings: The operator's settings that clients notice, or None to skip their comparison with the source.
         adopted: The settings that an existing mirror has adopted, or None for a new mirror.
+        proxy: The proxies through which the clients connect.
     """
     fence = "" if once else fence
     source.retry_timeout = TIMEOUT_SECONDS
@@ -183,6 +185,7 @@ def make_plan(
         quota_bytes=int(adopted.get(QUOTA, quota_bytes)),
         settings=None if settings is None else {**adopted, **settings},
         adopted=adopted,
+        proxy=proxy,
         value_cache_bytes=value_cache_bytes,
         listen_urls=listen_urls,
         tls=tls,

@@ -20,10 +20,10 @@ from pyetcd.remote_cluster.versions import parse_version
 
 from ..fencing.fences import ROOT, own_user
 from ..fencing.migration_lock import COMPLETED_PREFIX, LOCK_PREFIX, lock_held_message
-from ..formatting import format_size
+from ..formatting import format_count, format_size
 from ..source.membership import address_of
 from ..source.range_copy import require_complete_listing
-from .context import Context
+from .context import ClientProxy, Context
 from .detect_source_clients import fence_effect
 from .facts import ClusterFacts
 from .results import BLOCKER, OK, WARNING, Finding
@@ -36,6 +36,7 @@ SHORT_TTL = 10
 MAX_LEASES = 200
 ONCE_ADVICE = "To copy the source's data without a cutover, pass --once"
 KINE_WARNING = "kine cannot block writes, so stop the API server before the cutover. The cutover cannot be rolled back"
+USE_PROXY = "Point every client at the proxy, and stop any backup before the cutover"
 PROXY_REMEDIES = {"client-crl-file": "the same option", "client-cert-allowed-hostname": "--tcp"}
 CLOCK = Finding(
     "clock",
@@ -331,8 +332,30 @@ def check_certificate_restrictions(context: Context) -> Iterator[Finding]:
                 yield Finding("proxy TLS", WARNING, text)
 
 
+def check_proxy(context: Context) -> Iterator[Finding]:
+    if context.proxy is not None and context.fence:
+        problems = context.proxy.problems(context.source.client.url)
+        yield from (Finding("proxy", WARNING, f"{each}. The cutover needs it") for each in problems)
+
+
+def _check_proxied_clients(source: ClusterFacts, proxy: ClientProxy) -> Iterator[Finding]:
+    """Single requests do not show whether they came through the proxy, but the number of streams does."""
+    before, usage, after = proxy.count_streams(), source.usage, proxy.count_streams()
+    proxied = None if before is None or after is None else max(before, after)
+    yield from (Finding(what, OK, text) for what, text in usage.describe() if what != "direct clients")
+    if proxied is not None and (direct := sum(usage.direct_streams.values()) - proxied) > 0:
+        text = f"{format_count(direct, 'open stream')} outside the proxy would undo the cutover. {USE_PROXY}"
+        yield Finding("direct clients", WARNING, text)
+    else:
+        seen = "unknown" if proxied is None or usage.blind_spot() else "no stream bypasses the proxy"
+        yield Finding("direct clients", OK, f"{seen}; the cutover is undone if it sees a client outside the proxy")
+
+
 def check_clients(context: Context) -> Iterator[Finding]:
     """Report the clients of the source, and what a cutover would do to the clients that stay connected."""
+    if context.proxy is not None:
+        yield from _check_proxied_clients(context.source, context.proxy)
+        return
     usage = context.source.usage
     level = WARNING if usage.has_clients else OK
     yield from (Finding(what, level if what == "direct clients" else OK, text) for what, text in usage.describe())
@@ -340,7 +363,7 @@ def check_clients(context: Context) -> Iterator[Finding]:
         target = "the target" if context.method == "move" else "the mirror"
         effect = fence_effect(context.fence, bool(context.source.auth_enabled), target)
         if usage.has_clients:
-            effect += ". The clients of etcd_proxy.py also count as direct, but 'cutover --proxy' moves them safely"
+            effect += ". The clients of etcd_proxy.py also count as direct, unless you pass --proxy"
         yield Finding("clients that stay connected to the source after the cutover", level, effect)
 
 

@@ -131,6 +131,7 @@ CHECKS = (
         WARNING,
         move={**WARNS_AT_START, "resume": WARNING, "cutover": WARNING},
     ),
+    Check("proxy", source.check_proxy, if_etcd, WARNING, mirror=WARNS_AT_START, move=WARNS_AT_START),
     Check("direct clients", source.check_clients, if_quorum, if_unknown=WARNING, mirror=PLAN_ONLY, move=PLAN_ONLY),
     Check("ports", lambda context: machine.check_ports(context.listen_urls), always, mirror=PLAN_ONLY),
     Check("clock", source.explain_clocks, mirror=PLAN_ONLY),

@@ -40,6 +40,7 @@ from ..switch.proxy_control import Proxies
 from ..switch.remaining_clients import review_completion
 from ..switch.route_checks import dry_run_warnings, plan_route
 from ..switch.routing import Router
+from ..switch.saved_proxy import with_saved_proxy
 from ..switch.sides import Side
 from ..switch.streams import Stream
 
@@ -109,10 +110,13 @@ class CutoverCoordinator:
         - The previous cutover or rollback has not finished, or the process is shutting down.
         - A step fails. The operation is then undone, unless it was committed.
         """
-        options = self.router.with_saved_commands(CutoverOptions.from_request(request))
+        options = CutoverOptions.from_request(request)
+        if options.proxy_hosts or not (self.router.is_pending or self._state_file.get("routing")):
+            options = with_saved_proxy(options, self._state_file.get("proxy"))
+        options = self.router.with_saved_commands(options)
         if options.proxy and "max_pause" not in request:
             options = replace(options, max_pause=PROXY_MAX_PAUSE)
-        has_new_route = request.get("route_command") or request.get("proxy")
+        has_new_route = request.get("route_command") or request.get("proxy") or request.get("proxy_hosts")
         is_repeated = (self._state_file.state in PRIMARY_STATES) == (switch == "cutover")
         if is_repeated and has_new_route and not request.get("dry_run") and self._has_failed_route(switch):
             self.router.correct_route(options)

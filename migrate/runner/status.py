@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 SECRET_FIELDS = ("password", "passwords", "command", "undo", "hold_command", "route_command")
 """A user-supplied command can contain a password."""
 NOT_ROUTED = "the clients may still be held, because the last route has not succeeded. Fix the cause, and check again"
-SAVED_FIELDS: tuple[StateKey, ...] = ("cutover", "rollback", "failure", "warnings", "suspended")
+SAVED_FIELDS: tuple[StateKey, ...] = ("cutover", "rollback", "failure", "warnings", "suspended", "proxy")
 
 
 class RunningMigration(Protocol):

@@ -9,6 +9,8 @@ from pathlib import Path
 from pyetcd.base.emulated_versions import CURRENT
 from pyetcd.remote_cluster.client import AccessSettings
 
+from .states import ProxyLocation
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MigrationOptions:
@@ -33,6 +35,7 @@ class MigrationOptions:
     copy: str = "auto"  # "auto", "snapshot" or "range"
     overwrite: bool = False  # whether to accept a different cluster as the source
     forward_writes: bool = False  # whether the mirror forwards client writes to the source
+    proxy: ProxyLocation | None = None  # from --proxy, or from an earlier start
     ui: str = ""  # [HOST]:PORT of the web UI
     start_command: str = ""  # the command that starts the member once the migration is complete
     start_warning: str = ""  # what that command cannot include

@@ -78,6 +78,13 @@ class Routing(TypedDict):
     proxy_hosts: NotRequired[str]
 
 
+class ProxyLocation(TypedDict):
+    """The --proxy and --proxy-hosts of ``start``."""
+
+    directory: str
+    hosts: str
+
+
 class DestinationRecord(TypedDict, total=False):
     """What the engine knows about the cluster to which it writes."""
 
@@ -135,6 +142,7 @@ class StateRecord(TypedDict, total=False):
     left_fence: dict[str, Any] | None  # The fence of a source that --overwrite abandoned. Only users read it.
     cutover: dict[str, Any] | None  # The report of the last cutover.
     rollback: dict[str, Any] | None  # The report of the last rollback.
+    proxy: ProxyLocation | None  # The proxy of the first switch, unless that command names a route.
     routing: Routing | None  # The commands of the last committed switch.
     pending_route: Routing | None  # The commands of a switch whose clients may still be held.
 
@@ -162,6 +170,6 @@ StateKey = Literal[
     "is_etcd", "is_kine", "base", "next_ready", "moved_in", "recopies", "synced_at", "suspended", "claim", "fence",
     "closed", "left_fence", "cutover", "rollback", "reverse_at", "lockstep", "foreign_writes", "unmended", "position",
     "prefix_hex", "target", "source_tls", "destination", "move_to", "seed", "passwords", "target_fence",
-    "target_closed", "routing", "pending_route", "lockstep_end", "adopted",
+    "target_closed", "routing", "pending_route", "lockstep_end", "adopted", "proxy",
 ]  # fmt: skip
 """The keys of StateRecord, which a type checker cannot derive."""

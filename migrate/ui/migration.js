@@ -132,7 +132,7 @@ function drawSwitch(status, state, busy) {
   show('access', switched && status.old_cluster);
   $('access-text').textContent = status.old_cluster || '';
   show('address-line', switched && status.serves && !status.routed_by);
-  $('max-pause').defaultValue = status.routed_by === 'proxy' ? 5 : 10;
+  $('max-pause').defaultValue = (status.routed_by ?? (status.proxy && 'proxy')) === 'proxy' ? 5 : 10;
   $('address').textContent = (status.serves || []).join(',');
   show('afterwards-line', switched && picture.afterwards);
   $('afterwards-text').textContent = state === 'done' ? 'From now on, start this member with:' : 'After you complete the migration, start this member with:';

@@ -150,6 +150,7 @@ STATUS: Fields = {
     "rollback": ("Last rollback", _operation_summary),
     "reverse": ("Replication", _reverse),
     "old_cluster": ("Old cluster", str),
+    "proxy": ("Proxy", lambda proxy: " on ".join(filter(None, (proxy["directory"], proxy["hosts"])))),
     "route_error": ("ERROR", str),
     "stands_still": ("Stalled", _stalls),
     "suspended": ("Suspended", str),

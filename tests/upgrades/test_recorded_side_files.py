@@ -9,6 +9,7 @@ from pyetcd.migrate.runner.status import recorded_status
 from pyetcd.migrate.state.state_file import StateFile
 from pyetcd.migrate.switch.options import CutoverOptions
 from pyetcd.migrate.switch.routing import Router
+from pyetcd.migrate.switch.saved_proxy import with_saved_proxy
 from pyetcd.migrate.ui.reports import format_status
 
 from pyetcd.pb.kv_pb2 import KeyValue
@@ -53,3 +54,8 @@ def test_recorded_mirror_keeps_its_adopted_settings_and_an_earlier_mirror_has_no
     adopted = added_settings({"max-txn-ops": "64"}, StateFile(SAMPLE.with_name("adopted")))
     assert adopted == {"auto-compaction-retention": "1h", "max-request-bytes": "4194304"}
     assert added_settings({}, StateFile(SAMPLE.with_name("proxy"))) == {}
+
+
+def test_recorded_proxy_of_the_start_is_used_by_the_first_switch():
+    options = with_saved_proxy(CutoverOptions(), StateFile(SAMPLE.with_name("start-proxy")).get("proxy"))
+    assert (options.proxy, options.proxy_hosts) == ("/var/lib/etcd-proxy", "node1,node2")

@@ -23,6 +23,7 @@ from ...preflight.tls_comparison import SIDES, compare_tls
 from ...state.options import MigrationOptions
 from ...state.state_file import StateFile
 from ...state.states import PRIMARY_STATES
+from ...switch.saved_proxy import saved_proxy
 
 
 class StartupChecks:
@@ -104,6 +105,7 @@ class StartupChecks:
             quota_bytes=int(adopted.get(QUOTA, options.quota_bytes)),
             settings={**added_settings(options.settings, self._state_file), **options.settings},
             value_cache_bytes=options.value_cache_bytes,
+            proxy=saved_proxy(options.proxy),
             tls=options.tls,
             new_version=options.new_version,
         )

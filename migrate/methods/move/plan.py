@@ -13,6 +13,7 @@ from ...preflight.plan import FENCES as MIRROR_FENCES
 from ...preflight.plan import HISTORY, TIMEOUT_SECONDS, Plan
 from ...preflight.table import run_checks
 from ...preflight.target_checks import MoveContext
+from ...switch.saved_proxy import saved_proxy
 from .options import MoveOptions
 
 FENCES = {**MIRROR_FENCES, "none": "the cutover blocks nothing, so you must stop the clients first"}
@@ -75,6 +76,7 @@ def move_context(
         data_dir=options.data_dir,
         fence="" if options.once else fence,
         accept_v2_loss=options.accept_v2_loss,
+        proxy=saved_proxy(options.proxy),
         seed=options.seed,
         prefix=options.prefix,
         overwrite=options.overwrite,

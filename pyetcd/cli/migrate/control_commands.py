@@ -14,9 +14,9 @@ from pathlib import Path
 from typing import Any
 
 from pyetcd.cli.migrate.find_migration import (
-    PROXY_HINT,
     command_for,
     find_migration,
+    proxy_hint,
     recover_after_exit,
     remove_leftover_fence,
     retry_while_starting,
@@ -163,7 +163,7 @@ def _verify(args: argparse.Namespace, data_dir: Path) -> int:
     with show_progress(lambda: verify_progress(send_command(data_dir, "status", timeout=30))):
         outcome = send_with_retry(data_dir, "verify", restart=args.restart)
     dry_run = command_for("cutover --dry-run", data_dir)
-    advice = f"\nNext, check the cutover: {dry_run}\n{PROXY_HINT}" if outcome["passed"] else ""
+    advice = f"\nNext, check the cutover: {dry_run}\n{proxy_hint(data_dir)}".rstrip() if outcome["passed"] else ""
     _print(args, outcome, lambda: reports.format_verification_result(outcome, terminal=sys.stdout.isatty()) + advice)
     return 0 if outcome["passed"] else FAILED
 

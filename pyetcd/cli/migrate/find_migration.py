@@ -62,6 +62,10 @@ def command_for(subcommand: str, data_dir: Path) -> str:
     return f"pyetcd migrate {subcommand} --data-dir {shlex.quote(str(data_dir))}"
 
 
+def proxy_hint(data_dir: Path) -> str:
+    return "" if StateFile(data_dir).get("proxy") else PROXY_HINT
+
+
 def _has_state(data_dir: Path) -> bool:
     return os.path.isfile(data_dir / STATE_DIR / "state.json")
 

@@ -41,7 +41,7 @@ def build_migrate_parser() -> CommandParser:
         """Migrate a running cluster to etcd or pyetcd, and keep its revisions, leases and users.
 
         The recommended method is a move. 'start --to' replicates the source cluster to a new cluster, the target.
-        'cutover --proxy' then switches the clients, whose requests wait in etcd_proxy.py. 'rollback' switches them
+        'cutover' then switches the clients, whose requests wait in etcd_proxy.py. 'rollback' switches them
         back. If you omit the command, as in 'pyetcd migrate --from URL', the default is 'start'.
 
         Without --to, 'start' runs the target itself, as one pyetcd member that is called the mirror. 'replace' needs no
@@ -51,12 +51,12 @@ def build_migrate_parser() -> CommandParser:
         etcd_proxy.py run --dir etcd-proxy --listen 127.0.0.1:12379 \\
           --members http://10.0.0.1:2379 &
         pyetcd migrate start --from http://10.0.0.1:2379 --to http://10.0.1.1:2379 \\
-          --seed seed.db
+          --seed seed.db --proxy etcd-proxy
 
         # Start the target with the scripts m1.sh, ..., and stop any backup of
         # the source. Then cut over in a second terminal.
-        pyetcd migrate cutover --proxy etcd-proxy --dry-run
-        pyetcd migrate cutover --proxy etcd-proxy
+        pyetcd migrate cutover --dry-run
+        pyetcd migrate cutover
 
         # Complete the move when you no longer need to roll back.
         pyetcd migrate stop --complete
@@ -422,6 +422,17 @@ def _source_flags(parser: argparse.ArgumentParser) -> None:
         help="Migrate even if the source cluster stores v2 keys or has clients that use the v2 API. pyetcd does not "
         "support the v2 API, so the v2 keys are not copied.",
     )
+    add(
+        "--proxy",
+        metavar="DIR",
+        help="The --dir of the etcd_proxy.py through which the clients connect. The migration saves it, so that "
+        "'cutover' holds and routes the clients without further options.",
+    )
+    add(
+        "--proxy-hosts",
+        metavar="HOST[,HOST]",
+        help="Control the proxies on these machines through SSH, instead of the local proxy. Requires --proxy.",
+    )
     add_connection_flags(parser, "", "the source")
     add(
         "--max-rate",
@@ -476,7 +487,8 @@ def _routing_flags(parser: argparse.ArgumentParser) -> None:
         "--proxy",
         metavar="DIR",
         help="Hold and route the clients with the etcd_proxy.py whose --dir is DIR. The command first checks that the "
-        "proxy can use both clusters, and is undone if other clients remain (default: as in the last finished switch).",
+        "proxy can use both clusters, and is undone if other clients remain (default: as in the last finished switch, "
+        "or else as in 'start').",
     )
     parser.add_argument(
         "--proxy-hosts",

@@ -24,6 +24,7 @@ from pyetcd.cli.migrate.find_migration import (
     takeover_lock,
 )
 from pyetcd.cli.migrate.next_command import start_command
+from pyetcd.cli.migrate.proxy_option import proxy_location
 from pyetcd.cli.migrate.terminal_output import RESUME, LogFile, indented, print_paragraphs
 from pyetcd.migrate.errors import MigrateError
 from pyetcd.migrate.fencing.unblock_source_after_crash import leftover_fence_message
@@ -73,12 +74,13 @@ def _options(args: argparse.Namespace, server_flags: Sequence[str]) -> MoveOptio
         raise MigrateError("--seed is empty; pass a file name, or omit --seed for a target that is already running")
     if args.seed and args.prefix:
         raise MigrateError("cannot use --seed with --prefix, because a snapshot has all keys; remove one of them")
-    access = access_from_args(args)
+    access, data_dir = access_from_args(args), Path(args.data_dir or DEFAULT_DIRECTORY)
     return MoveOptions(
         endpoints=tuple(split_endpoints(args.source)),
         name="of a move",
         client_urls=tuple(split_endpoints(args.to)),
-        data_dir=Path(args.data_dir or DEFAULT_DIRECTORY),
+        data_dir=data_dir,
+        proxy=proxy_location(args, data_dir),
         access=access,
         target_access=target_access(args, access),
         max_rate=args.max_rate,
@@ -166,8 +168,8 @@ class MoveCommand:
 
     def _open_controls(self, closing: ExitStack) -> None:
         move, state_file = self._move, self._move.state_file
-        if not state_file.path.exists():
-            state_file.save()
+        if not state_file.path.exists() or state_file.get("proxy") != self._options.proxy:
+            state_file.save(proxy=self._options.proxy)
         if self._log_file is not None:
             self._log_file.open(state_file.state_dir / LOG_FILE)
         handlers: dict[str, CommandHandler] = {"status": lambda _: build_status(move), "stop": move.stop}
@@ -197,8 +199,10 @@ class MoveCommand:
             headline, verbs = "The target is the primary", ["stop --complete", "rollback"]
         else:
             self._log.info("mirror follows", target=self._options.client_urls)
-            headline, verbs = "The target follows the source", ["cutover --proxy DIR --dry-run", "cutover --proxy DIR"]
-            notes = ["# DIR is the --dir of etcd_proxy.py. Without a proxy, run 'verify' first, and omit --proxy."]
+            cutover = "cutover" if self._options.proxy else "cutover --proxy DIR"
+            headline, verbs = "The target follows the source", [f"{cutover} --dry-run", cutover]
+            if not self._options.proxy:
+                notes = ["# DIR is the --dir of etcd_proxy.py. Without a proxy, run 'verify' first, and omit --proxy."]
         commands = [command_for(verb, self._options.data_dir) for verb in verbs] + notes
         self._announce(f"{headline}. Leave this command running, and continue in another terminal:", commands)
 

@@ -25,6 +25,7 @@ from pyetcd.cli.migrate.closed_terminal import LOG_FILE, redirect_after_hangup
 from pyetcd.cli.migrate.config import config_file, listen_urls, lock_data_dir, member_config, tls_flags, without_ports
 from pyetcd.cli.migrate.find_migration import takeover_lock
 from pyetcd.cli.migrate.mirror_settings import describe_for_config_file, explicit_settings, with_settings
+from pyetcd.cli.migrate.proxy_option import proxy_location
 from pyetcd.cli.migrate.run_new_member import FinalTask, serve_mirror
 from pyetcd.cli.shutdown_signals import exit_on_next_signal, terminate_after_close
 from pyetcd.cli.startup_error import report_fatal_exit
@@ -217,12 +218,12 @@ class StartCommand:
             raise
 
     def _save_choices(self) -> None:
-        """Save the chosen ports and the ``--once`` option in the state file, so that a resumed run reuses them.
+        """Save the chosen ports, ``--once`` and ``--proxy`` in the state file, so that a resumed run reuses them.
 
         This method also opens the log file, which is next to the state file.
         """
         ports = {**self._state_file.get("ports", {}), **self._choices.ports}
-        values = StateRecord(ports=ports or None, once=self._options.once or None)
+        values = StateRecord(ports=ports or None, once=self._options.once or None, proxy=self._options.proxy)
         is_changed = any(self._state_file.as_dict().get(name) != value for name, value in values.items())
         if is_changed or (self._log_file is not None and not self._state_file.path.exists()):
             self._state_file.save(**values)
@@ -343,6 +344,7 @@ def _options(args: argparse.Namespace, choices: MemberSettings, config: Config) 
         copy=args.copy,
         overwrite=args.overwrite,
         forward_writes=args.forward_writes,
+        proxy=proxy_location(args, data_dir),
         ui=args.ui,
         listen_urls=() if args.once else listen_urls(config),
         tls=tls_flags(config),

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from pyetcd.cli.migrate.closed_terminal import STDERR, open_log
-from pyetcd.cli.migrate.find_migration import PROXY_HINT, command_for
+from pyetcd.cli.migrate.find_migration import command_for, proxy_hint
 from pyetcd.command_line.redact_args import without_secrets
 from pyetcd.command_line.terminal import can_redraw
 from pyetcd.migrate.state.states import State
@@ -134,7 +134,7 @@ def describe_mirror(summary: dict[str, Any], state: State, data_dir: Path, clien
         headline,
         format_summary(summary),
         f"Leave this command running. Next, open another terminal in the same directory and run:\n{commands}",
-        "" if forwards or state is State.REVERSING else PROXY_HINT,
+        "" if forwards or state is State.REVERSING else proxy_hint(data_dir),
     )
 
 
