@@ -27,7 +27,7 @@ PAGE = "guides/migration/replication.md"
 COPY_PAGE = "guides/migration/export.md"
 MOVE_PAGE = "guides/migration/move.md"
 COPY_TO_DIRECTORY, COPY_TO_CLUSTER = blocks(COPY_PAGE, "sh", "Copy a cluster once")
-ADDRESSES, PROXY, FIRST_PUT, START, RESTORE, CUTOVER, SECOND_PUT, ROLLBACK, COMPLETE, BACK_UP = (
+ADDRESSES, PROXY, FIRST_PUT, START, MEMBER, CUTOVER, SECOND_PUT, ROLLBACK, COMPLETE, BACK_UP = (
     with_relaxed_limits("rollback", with_relaxed_limits("cutover", block)) for block in blocks(MOVE_PAGE, "sh", "Steps")
 )
 EXISTING_SOURCE = ADDRESSES.replace(":22379", ":2379")
@@ -41,6 +41,11 @@ WITH_PROXY = f"PATH=$PATH:{SCRIPT.parent}\n"
 WRITE_AND_READ = (
     "etcdctl --endpoints=127.0.0.1:4379 put a 1\netcdctl --endpoints=127.0.0.1:4379 get a --print-value-only\n"
 )
+
+
+def without_tls(script: str) -> str:
+    """Change the steps of a move as the guide says for a cluster without TLS."""
+    return re.sub(r"export ETCDCTL_CACERT.*|--[\w-]+ \w+\.(crt|key)\b", "", script).replace("https:", "http:")
 
 
 @pytest.mark.all
@@ -68,11 +73,11 @@ def test_migration_guide_commands_can_complete_a_migration_even_after_a_rollback
 ) -> None:
     """The migrated cluster accepts writes after the second cutover."""
     require_tool("etcd")
-    plan = commands(PAGE, "Differences from a move").splitlines(keepends=True)[0]
+    plan = "pyetcd migrate plan --from $OLD\n"
     start = commands(PAGE, "Migrate without a proxy")
-    cutover = CUTOVER.replace("--proxy etcd-proxy", "--fence none")
-    script = EXISTING_SOURCE + MIRROR_URLS + plan + start + WRITE_AND_READ + cutover + ROLLBACK + cutover + COMPLETE
-    script += WRITE_AND_READ
+    cutover = CUTOVER.replace("migrate cutover", "migrate cutover --fence none")
+    script = without_tls(EXISTING_SOURCE) + MIRROR_URLS + plan + start + WRITE_AND_READ + cutover + ROLLBACK
+    script += cutover + COMPLETE + WRITE_AND_READ
     with EtcdProcess(UPSTREAM_ETCD, tmp_path / "old") as old:
         output = run_on_free_ports(script, tmp_path, source=old.endpoint)
     assert "\npossible\n" in output and "\npassed: True\n" in output and output.endswith("OK\n1\n")
@@ -106,7 +111,7 @@ def test_kubeadm_example_requires_a_client_certificate_and_causes_no_warning(tmp
         f"--listen-peer-urls=https://127.0.0.1:{old.peer_port}",
     )
     start = commands(PAGE, "Keep mutual TLS").replace("/etc/kubernetes/pki/etcd", "pki")
-    script = EXISTING_SOURCE.replace("http:", "https:") + start.replace(" &", " --forward-writes &")
+    script = EXISTING_SOURCE.partition("export")[0] + start.replace(" &", " --forward-writes &")
     put = "etcdctl --endpoints=https://10.0.0.1:4379 --cacert pki/ca.crt put a 1"
     script += f"pyetcd migrate status\n{put} --cert pki/peer.crt --key pki/peer.key\ntimeout 2 {put} || echo rejected\n"
     with old:
@@ -120,38 +125,46 @@ def test_mirror_guide_routes_the_proxy_to_the_new_member(tmp_path: Path) -> None
     script = WITH_PROXY + EXISTING_SOURCE + PROXY + FIRST_PUT + MIRROR_URLS + commands(PAGE, "Differences from a move")
     script += CUTOVER + SECOND_PUT + COMPLETE + GET.replace(":12379", ":4379")
     with upstream_server(tmp_path / "old") as old:
-        output = run_on_free_ports(script, tmp_path, source=old.endpoint)
+        output = run_on_free_ports(without_tls(script), tmp_path, source=old.endpoint)
     assert output.endswith("greeting\nmoved\n")
 
 
-def start_move(start: str, restore: str) -> str:
+def start_move(*members: str) -> str:
     """Join the blocks that start a move and its target, and wait after each as a reader would."""
     wait = 'until grep -qs "{}" move.log; do kill -0 $move; sleep 0.1; done\n'.format
-    script = start.replace(" &", " >move.log & move=$!") + wait("snapshot restore") + restore
+    script = START.replace(" &", " >move.log & move=$!") + wait("Leave this command running") + "".join(members)
     return script + wait("The target follows the source")
 
 
-def with_upstream_etcd(restore: str) -> str:
-    return restore.replace("pyetcd snapshot", "etcdutl snapshot").replace("pyetcd ", "etcd ")
+def with_target_ports(script: str, members: int = 1) -> str:
+    """Give each member of the target two consecutive ports, and hide them from ``run_on_free_ports``."""
+    ports: list[int] = []
+    while len(ports) < members:
+        if (port := free_port()) + 1 == free_port():
+            ports.append(port)
+    urls = ",".join(f"https://127.0.0.1:''{port}" for port in ports)
+    return script.replace("NEW=https://127.0.0.1:32379", f"NEW={urls}").replace(":32379", f":''{ports[0]}")
 
 
 def test_service_unit_has_the_same_command_as_the_steps_of_the_move() -> None:
-    (unit,) = blocks(MOVE_PAGE, "ini", "Run the move as a service")
-    service = unit.replace("\\\n", "").partition("/opt/pyetcd/bin/")[2].splitlines()[0]
-    start = Template(START.splitlines()[-1]).substitute(dict(line.split("=") for line in ADDRESSES.split()))
+    (unit,) = blocks("reference/move.md", "ini", "Run the move as a service")
+    service = unit.replace("\\\n", "").replace("/var/lib/", "").partition("/opt/pyetcd/bin/")[2].splitlines()[0]
+    variables = dict(re.findall(r"(\w+)=(\S+)", ADDRESSES))
+    start = Template(START.replace("\\\n", "")).substitute(variables)
     assert sorted([*service.split(), "&"]) == sorted(start.split())
+    assert all(f"{name}={value}" in unit for name, value in variables.items() if name.startswith("ETCDCTL_"))
 
 
 @pytest.mark.all
-def test_move_guide_ends_on_a_newer_etcd_with_the_same_revisions_and_no_pyetcd_process(tmp_path: Path) -> None:
+def test_move_without_tls_ends_on_a_newer_etcd_with_the_same_revisions_and_no_pyetcd_process(tmp_path: Path) -> None:
     require_haproxy()
-    script = WITH_PROXY + EXISTING_SOURCE + PROXY + FIRST_PUT + start_move(START, with_upstream_etcd(RESTORE))
-    script += CUTOVER + COMPLETE + BACK_UP
+    require_tool("etcdutl")
+    script = WITH_PROXY + EXISTING_SOURCE + PROXY + FIRST_PUT + start_move(MEMBER) + CUTOVER + COMPLETE + BACK_UP
     script += "wait $move\netcdctl --endpoints=127.0.0.1:12379 get '' --prefix -w json\n"
     with EtcdProcess([str(require_tool("etcd-3.5"))], tmp_path / "old") as old:
-        output = run_on_free_ports(script, tmp_path, source=old.endpoint)
+        output = run_on_free_ports(without_tls(with_target_ports(script)), tmp_path, source=old.endpoint)
     greeting = '{"key":"Z3JlZXRpbmc=","create_revision":2,"mod_revision":2,"version":1,"value":"aGVsbG8="}'
-    assert f'"kvs":[{greeting}]' in output
+    assert f'"kvs":[{greeting}]' in output and (tmp_path / "m1.etcd/member/snap/db").exists()
     assert [file.name for file in tmp_path.glob("*.db")] == ["after-move.db"]
 
 
@@ -159,35 +172,37 @@ def test_move_guide_ends_on_a_newer_etcd_with_the_same_revisions_and_no_pyetcd_p
 def test_move_rehearsal_keeps_the_targets_write_after_the_rollback_and_the_completion(tmp_path: Path) -> None:
     require_tool("etcdctl")
     require_haproxy()
-    source = commands(MOVE_PAGE, "Before you begin") + 'until grep -qs "ready to serve" old.log; do sleep 0.1; done\n'
-    script = WITH_PROXY + source + ADDRESSES + PROXY + FIRST_PUT + start_move(START, RESTORE)
+    source = "".join(blocks("guides/tls.md", "sh", "Set up mutual TLS")[:2]) + commands(MOVE_PAGE, "Before you begin")
+    source += 'until grep -qs "ready to serve" old.log; do sleep 0.1; done\n'
+    script = WITH_PROXY + source + ADDRESSES + PROXY + FIRST_PUT + start_move(MEMBER.replace(".sh", ".sh pyetcd"))
     script += CUTOVER + SECOND_PUT + ROLLBACK + GET + CUTOVER + COMPLETE + BACK_UP + GET
-    assert run_on_free_ports(script, tmp_path).count("greeting\nmoved\n") == 2
+    assert run_on_free_ports(with_target_ports(script), tmp_path).count("greeting\nmoved\n") == 2
 
 
 @pytest.mark.all
-@pytest.mark.parametrize("to_etcd", [False, True], ids=["pyetcd", "upstream etcd"])
-def test_move_with_mutual_tls_and_passwords_keeps_the_targets_write(tmp_path: Path, to_etcd: bool) -> None:
+@pytest.mark.parametrize("server", ["etcd", pytest.param("pyetcd", marks=pytest.mark.release)])
+def test_three_members_with_mutual_tls_and_passwords_accept_the_sources_large_requests(
+    tmp_path: Path, server: str
+) -> None:
     require_haproxy()
-    authority, old = Authority(tmp_path), upstream_server(tmp_path / "old")
-    authority.server("peer")
-    authority.issue("client", "client")
+    require_tool("etcdutl")
+    authority, old = Authority(tmp_path), upstream_server(tmp_path / "old", "--max-request-bytes=4194304")
+    authority.issue("app", "app")
     (tmp_path / "root.txt").write_text("secret\n")
     old.flags += (
         *member_flags(authority),
         f"--listen-client-urls=https://{old.endpoint}",
         f"--listen-peer-urls=https://127.0.0.1:{old.peer_port}",
     )
-    proxy, start, restore = blocks(MOVE_PAGE, "sh", "Users and TLS")
-    plan = start.replace("migrate", "migrate plan").replace(" &", "")
-    script = WITH_PROXY + EXISTING_SOURCE + "etcdctl user add root:secret\netcdctl auth enable\n" + proxy + FIRST_PUT
-    script += plan + start_move(start, with_upstream_etcd(restore) if to_etcd else restore)
-    script += CUTOVER + SECOND_PUT + ROLLBACK + GET + CUTOVER + COMPLETE + BACK_UP + GET
-    login = "--cacert ca.crt --cert client.crt --key client.key --user root:secret"
-    script = re.sub(r"(?m)^etcdctl .*", rf"\g<0> {login}", script).replace("http:", "https:")
+    members = [MEMBER.replace("m1.sh", f"m1.sh {server}").replace("m1", f"m{n}") for n in "123"]
+    move = start_move(*members).replace("--seed", "--user root --password-file root.txt --seed")
+    script = WITH_PROXY + EXISTING_SOURCE + "etcdctl user add root:secret\netcdctl auth enable\n"
+    script += PROXY + FIRST_PUT + move + CUTOVER + SECOND_PUT + ROLLBACK + GET + CUTOVER
+    script += "head -c 4000000 /dev/zero | etcdctl --endpoints=127.0.0.1:12379 put large\n" + COMPLETE + GET
+    script = re.sub(r"(?m)\betcdctl .*", r"\g<0> --user root:secret --max-request-bytes 9000000", script)
     with old:
-        output = run_on_free_ports(script, tmp_path, source=old.endpoint)
-    assert output.count("greeting\nmoved\n") == 2
+        output = run_on_free_ports(with_target_ports(script, 3), tmp_path, source=old.endpoint)
+    assert output.count("greeting\nmoved\n") == 2 and "Start the target's members" not in output
 
 
 @pytest.mark.all

@@ -114,7 +114,7 @@ def await_following(data_dir):
 def switch_back_and_forth(shell, plane):
     *_, cutover, _, rollback, complete, _ = blocks("guides/migration/move.md", "sh", "Steps")
     (proxies,) = blocks("guides/migration/hold-clients.md", "text", "Proxies on several machines")
-    cutover = cutover.replace("--proxy etcd-proxy", proxies.strip())
+    cutover = cutover.replace("migrate cutover", f"migrate cutover {proxies.strip()}")
     for block in (cutover, rollback, cutover, complete):
         shell.run(block)
         plane.await_writes()
