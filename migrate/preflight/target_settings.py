@@ -193,6 +193,9 @@ def _waits_for_tokens(cluster: ClusterFacts) -> bool:
 def check_tokens(context: MoveContext) -> Iterator[Finding]:
     if not (context.source.auth_enabled and _may_have_simple_tokens(context.source)):
         return
+    if context.target is None:
+        yield Finding("auth tokens", OK, f"the target gets {JWT_FLAG}, so that it rejects the source's tokens")
+        return
     if if_usable(context) and not _waits_for_tokens(context.running_target):
         yield Finding("auth tokens", OK, "the target rejects the source's tokens, so clients can log in again")
         return

@@ -12,7 +12,7 @@ from pyetcd.migrate.preflight.context import Context
 from pyetcd.migrate.preflight.facts import ClusterFacts
 from pyetcd.migrate.preflight.flag_table import read_command_line
 from pyetcd.migrate.preflight.server_settings import ServerSettings, settings_for_target
-from pyetcd.migrate.preflight.table import SETTINGS_CHECKS, run_checks
+from pyetcd.migrate.preflight.table import CHECKS, SETTINGS_CHECKS, run_checks
 
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.client import ClusterClient
@@ -100,6 +100,15 @@ def test_hidden_settings_are_reported_as_unknown_until_the_successor_sets_them()
     ]
     (text,) = of_move(cluster("--grpc-keepalive-min-time=1s"), cluster("", is_hidden=True))
     assert "is unknown for the target" in text
+
+
+def test_seeded_plan_lists_the_settings_and_tokens_of_the_scripts_without_a_warning():
+    source = cluster("--quota-backend-bytes=-1 --auto-compaction-retention=1h")
+    source.client.metadata.return_value = [("token", "simple.1")]
+    checks = [each for each in CHECKS if each.subject in ("settings", "compaction", "auth tokens")]
+    settings, tokens = run_checks(move_context("plan", Mock(), source, None), checks=checks)
+    assert settings.level == tokens.level == "ok" and "--auth-token=jwt" in tokens.text
+    assert settings.text.endswith("--quota-backend-bytes=-1 --auto-compaction-retention=1h")
 
 
 def test_target_of_a_move_gets_no_lower_sizes_and_no_timeouts_that_etcd_rejects():
