@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import ssl
 from collections.abc import Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -20,6 +21,8 @@ from pyetcd.grpc_client.reloading_channels import ReloadingChannels
 from .errors import ClusterError
 
 HTTP_SECONDS = 3.0
+# Otherwise, grpcio prints a line for every failed TLS handshake. The tools report the cause themselves.
+os.environ.setdefault("GRPC_VERBOSITY", "NONE")
 
 
 @dataclass(frozen=True, slots=True)

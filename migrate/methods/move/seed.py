@@ -104,6 +104,7 @@ class RestoredTarget:
                     self._reasons.waits(endpoint, NO_QUORUM)
                 else:
                     self._reasons.failed(endpoint, error)
+                    self._link.lock.shutdown.wait(DIAGNOSIS_SECONDS)  # Each login costs the member a password hash.
             else:
                 self._found.put(endpoint)
 
