@@ -157,9 +157,9 @@ def test_docker_build_context_has_every_required_file(context, wheel):
 @pytest.mark.all
 def test_building_a_wheel_adds_no_file_to_the_source_directory(context, wheel):
     """After `sudo pip install .`, such a file would belong to root."""
-    assert wheel.exists() and {path.name for path in context.iterdir()} <= {
-        line[1:].partition("/")[0] for line in (ROOT / ".dockerignore").read_text().splitlines() if line[:1] == "!"
-    }
+    copied = exclude_paths(str(ROOT), (ROOT / ".dockerignore").read_text().splitlines())
+    files = {str(path.relative_to(context)) for path in context.rglob("*") if path.is_file()}
+    assert wheel.exists() and files <= copied
 
 
 @pytest.mark.all
