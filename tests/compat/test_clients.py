@@ -13,7 +13,7 @@ from tests.servers import command_under_test
 from tests.upstream_tools import are_tools_required, require_tool
 
 CLIENTS = [
-    pytest.param(client, id=client.name, marks=() if client.name == "python_etcd3" else pytest.mark.release)
+    pytest.param(client, id=client.name, marks=pytest.mark.release if client.name == "etcdctl_3_7" else ())
     for client in select([], fast=True)
 ]
 
