@@ -73,6 +73,9 @@ if [ ! -e "$DATA_DIR/member" ]; then
   [ -z "$SEED_DIGEST" ] || [ "$(tail -c 32 <"$SEED" | od -An -v -tx1 | tr -d ' \n')" = "$SEED_DIGEST" ] ||
     fail "'$SEED' is incomplete, or is the seed of another move. Copy the seed again"
 @NAME_CHECKS@
+  case $("$SERVER" --version) in 'etcd Version: 3.'[0-4].*)
+    fail "'$SERVER' is older than etcd 3.5. Install a later version, or pass its path to this script" ;;
+  esac
   case ${SERVER##*/} in
     pyetcd*) tool=$SERVER ;;
     *) tool=$(dirname -- "$(command -v -- "$SERVER")")/etcdutl; has "$tool" || tool=etcdutl ;;

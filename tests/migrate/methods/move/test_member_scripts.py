@@ -103,8 +103,20 @@ def test_text_from_the_source_stays_text_and_passwords_are_left_out(folder):
     argv = *MUTUAL, *flags, "--discovery-password=secret", f"--auth-token=jwt,ttl={text}"
     access = AccessSettings(user="root", password="secret", ca="ca.crt")
     (script,) = write_scripts(setup_for(folder, *argv, access=access, tls=SECURE, auth=True))
-    assert set(flags) < set(run(script)[0][1])
+    assert {f"{flags[0]},127.0.0.1", *flags[1:]} < set(run(script)[0][1])
     assert not (folder / "run").exists() and "secret" not in script.read_text()
+
+
+@pytest.mark.parametrize(("listed", "expected"), [("old", "old,a,b"), ("b,old", "b,old,a"), ("*", "*"), ("", "*")])
+def test_restricted_host_whitelist_also_gets_the_hosts_of_the_target(folder, listed, expected):
+    setup = setup_for(folder, f"--host-whitelist={listed}", urls=["a:2379", "b:2379"])
+    assert setup.settings.get("host-whitelist", "*") == expected
+
+
+def test_etcd_3_4_is_rejected_before_anything_is_restored(folder):
+    (script,) = write_scripts(setup_for(folder))
+    commands, error = run(script, VERSION="3.4.16")
+    assert not commands and "older than etcd 3.5" in error and len(run(script, VERSION="3.40.0")[0]) == 2
 
 
 def test_flags_are_spelled_for_the_version_of_the_server(folder):
