@@ -9,17 +9,18 @@ from ..formatting import capitalize_first, format_count
 from ..preflight.source_metrics import HEALTH_WATCH
 from .bypassing_clients import DOWNLOADS, LIKELY_CLIENTS, RENEWAL
 from .options import CutoverOptions
-from .sides import Side
+from .sides import RemoteSide, Side
 
 WAITING_CALLS = ("Lock", "Campaign", "Observe")
 ENDLESS_CALLS = ("Watch", RENEWAL, *WAITING_CALLS)
 
 
 def describe_silent_members(side: Side) -> Iterator[str]:
-    if silent := ", ".join(each.url for each in side.voters() if each.url and not each.responds):
+    if silent := [each.url for each in side.voters() if each.url and not each.responds]:
+        causes = f". {capitalize_first(side.explain_no_response(silent))}" if isinstance(side, RemoteSide) else ""
         yield (
-            f"These members of {side.name} do not respond: {silent}. The other members get all clients, and another "
-            "failure can cost the quorum. Restart or replace the silent members before the switch"
+            f"These members of {side.name} do not respond: {', '.join(silent)}. The other members get all clients, and "
+            f"another failure can cost the quorum. Repair or replace the silent members before the switch{causes}"
         )
 
 

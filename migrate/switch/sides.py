@@ -154,6 +154,13 @@ class RemoteSide(Side):
     def voters(self) -> list[Voter]:
         return find_voters(self._client)
 
+    def explain_no_response(self, urls: Sequence[str]) -> str:
+        """Return the likely reason why each of these voters does not respond. This can take a few seconds."""
+        client = self._client
+        return client.explain_no_response(
+            [each for each in client.all_endpoints if client.for_endpoint(each).url in urls]
+        )
+
     def revision(self) -> int:
         return self._client.revision()
 

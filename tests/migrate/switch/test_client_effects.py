@@ -1,6 +1,7 @@
 """The dry run warns about what clients will notice, and not about the ordinary situations that look similar."""
 
 from collections import Counter
+from contextlib import closing
 from types import SimpleNamespace
 from unittest.mock import Mock
 
@@ -11,7 +12,11 @@ from pyetcd.migrate.switch.client_effects import describe_ended_calls, describe_
 from pyetcd.migrate.switch.options import CutoverOptions
 from pyetcd.migrate.switch.proxy_control import Outcome, Proxies
 from pyetcd.migrate.switch.remaining_clients import RemainingClients
+from pyetcd.migrate.switch.sides import RemoteSide
 from pyetcd.migrate.switch.voters import Voter
+
+from pyetcd.launch.ports import free_port
+from pyetcd.remote_cluster.client import ClusterClient
 
 
 def assert_one_warning(warnings, expected):
@@ -54,6 +59,14 @@ def test_only_downloads_and_streams_outside_the_proxy_predict_an_undo(calls, pro
 def test_only_a_silent_member_is_named(responds, expected):
     voters = [Voter("a", "http://a:2379"), Voter("b", "http://b:2379", responds), Voter("c", "", False)]
     assert_one_warning(describe_silent_members(SimpleNamespace(name="the target", voters=lambda: voters)), expected)
+
+
+def test_warning_about_a_silent_member_of_a_remote_cluster_has_the_cause():
+    url = f"http://127.0.0.1:{free_port()}"
+    with closing(ClusterClient([url])) as client:
+        side = RemoteSide("the target", Mock(source=client), CutoverOptions(), "none")
+        side.voters = lambda: [Voter("a", url, False)]
+        assert_one_warning(describe_silent_members(side), f"Cannot connect to {url.removeprefix('http://')}: ")
 
 
 @pytest.mark.parametrize(("proxied", "expected"), [([1, 1, 2], ""), ([1, 1, 1, 1], "outside the proxy")])
