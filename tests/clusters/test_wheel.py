@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shlex
 import shutil
 import subprocess
 import sys
@@ -70,7 +71,7 @@ def _version_of(python: str) -> str:
 def test_installed_wheel_runs_three_member_cluster(
     python: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setenv("PYETCD_UNDER_TEST", str(python.with_name("pyetcd")))
+    monkeypatch.setenv("PYETCD_UNDER_TEST", shlex.quote(str(python.with_name("pyetcd"))))
     with Cluster("ppp", tmp_path) as cluster:
         cluster.ask("a", "put", "key", "value")
         assert {cluster.ask(name, "get", "key", "--print-value-only") for name in cluster.members} == {"value"}
