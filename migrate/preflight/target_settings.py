@@ -165,7 +165,7 @@ def check_unknown_settings(context: Context) -> Iterator[Finding]:
     if is_compacted := is_revision_compacted(client, 1):
         reason = "the source has been compacted, but its command line does not show how. Unless a client compacts it"
     else:
-        reason = "the source's command line does not enable it. If a file or an environment variable does"
+        reason = "only the source's command line is visible, and it has none. If a file or a variable enables it"
     text = f"automatic compaction is unknown: {reason}, start {name} with --{RETENTION}"
     yield Finding("compaction", WARNING if is_compacted or source.is_hidden else OK, text)
 

@@ -18,8 +18,8 @@ NO_QUORUM = (
     "in their logs"
 )
 LOGIN_ADVICE = (
-    "The target has the source's users. Repeat this command with --to-same-credentials instead of --to-user, or with "
-    "the correct password of a user with the root role in --to-password-file"
+    "The target has the source's users. Repeat this command with --to-same-credentials alone, or with --to-user and "
+    "--to-password-file for a user with the root role"
 )
 LEASES_EXPIRE = "Until then, the move cannot renew the leases in the target, and lockstep ends if one expires"
 
