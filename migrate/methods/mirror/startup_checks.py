@@ -63,7 +63,7 @@ class StartupChecks:
         """Run the checks unless this process has done so. Raises grpc.RpcError or MigrateError."""
         if self._has_run:
             return
-        facts = facts or ClusterFacts(self._source, quick=True)
+        is_new, facts = facts is not None, facts or ClusterFacts(self._source, quick=True)
         size, source_tls = facts.status.dbSize, facts.tls
         context = self._context(facts)
         if self._state_file.state in PRIMARY_STATES:
@@ -72,7 +72,8 @@ class StartupChecks:
             found = run_checks(context, only=WARNING)
         warnings = self._report(found)
         for each in found:
-            if (each.subject, each.level) == ("compaction", OK):  # It is unknown, but nothing suggests a problem.
+            # It is unknown, but nothing suggests a problem. A restart checks in the background, and need not repeat it.
+            if is_new and (each.subject, each.level) == ("compaction", OK):
                 self._log.info(f"mirror: {each.text}")
         self._has_run = True
         fits = compare_quota(context.quota_bytes or 0, size).level == OK

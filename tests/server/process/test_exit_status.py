@@ -173,6 +173,7 @@ def test_migration_process_exits_cleanly_on_sigterm_and_on_the_stop_command(tmp_
             run_subcommand("stop", mirror.data_dir)
             assert ended(mirror) == 0
         ends_in_order(mirror)
+        assert mirror.log.read_text().count("automatic compaction is unknown") == 1
     finally:
         mirror.kill()
         source.kill()
