@@ -98,6 +98,6 @@ class API:
             return self.status("GET", "/readyz") == self.status("GET", "/api/v1/namespaces/default") == 200
 
 
-def owned(name, **reference):
+def owned(name, /, **reference):
     owner = {"apiVersion": "v1", "kind": "Secret", "name": "owner", "uid": "1", "controller": True} | reference
     return {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name, "ownerReferences": [owner]}}

@@ -7,68 +7,13 @@ from types import SimpleNamespace
 
 import pytest
 
-from pyetcd.cli.main import main
-from pyetcd.envtest import single_run
 from pyetcd.envtest.duplicates.recorder import ObjectRecorder
 from pyetcd.envtest.duplicates.rule import Step, first_duplicate, peak
 from pyetcd.envtest.lag import Lag
 from pyetcd.envtest.run_directory import RunDirectory, RunSettings
-from pyetcd.testing.kubernetes.exploration.watch_stream import WatchEvent
-from pyetcd.testing.kubernetes.proxy.connection import Exchange, Response
 from pyetcd.testing.kubernetes.proxy.request import Request
 from tests.envtest.runs import owned
-
-PODS = "/api/v1/namespaces/default/pods"
-
-
-class Server:
-    """Sends traffic through a recorder. Each request takes a quarter of a second."""
-
-    def __init__(self, run, name="server"):
-        self.run, self.settings, self.now, self.count = run, run.read_settings(), 0.0, 0
-        self.recorder = ObjectRecorder(run, name, "controllers", lambda: self.now)
-
-    def send(self, method, path, body=None, response=None, status=201):
-        self.now += 0.25
-        request = Request(method, path, [], json.dumps(body).encode())
-        self.recorder.intercept(request, Exchange()).on_response(Response(status, [], json.dumps(response).encode()))
-        return request
-
-    def create(self, count=1, prefix="web-", path=PODS, *, is_watched=True, is_named=False, status=201, **owner):
-        for _ in range(count):
-            self.count += 1
-            metadata = owned(f"{prefix}{self.count}", **owner)["metadata"] | {"generateName": prefix}
-            request = self.send("POST", path, metadata if is_named else {}, {"metadata": metadata}, status)
-            if is_watched:
-                self.event("ADDED", metadata["name"], request.namespace)
-
-    def event(self, kind, name, namespace="default"):
-        metadata = {"name": name, "namespace": namespace, "generateName": "any"}
-        self.recorder.note_event("pods", WatchEvent(b"", kind, metadata), self.settings.lag)
-        self.run.record("delayed", "pods")
-
-
-def creates(*arguments, **options):
-    return lambda server: server.create(*arguments, **options)
-
-
-@pytest.fixture
-def search(monkeypatch, capsys):
-    def run(first, second=None, options=(), endings=((0, False), (0, False)), command=("make", "test")):
-        settings = []
-
-        def run_suite(_, directory):
-            settings.append(directory.read_settings())
-            if suite := (first, second)[len(settings) - 1]:
-                directory.record("api_server", "kube-apiserver")
-                suite(Server(directory))
-            return endings[len(settings) - 1]
-
-        monkeypatch.setattr(single_run, "run_suite", run_suite)
-        status = main(["envtest", "--find-duplicates", *options, "--", *command])
-        return SimpleNamespace(status=status, output=capsys.readouterr().err, settings=settings)
-
-    return run
+from tests.envtest.searches import PODS, Server, creates
 
 
 @pytest.mark.parametrize(

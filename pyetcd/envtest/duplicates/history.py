@@ -1,9 +1,8 @@
-"""Groups a run's journal by family. The data stays in a temporary file, so memory does not grow with the run."""
+"""Groups a run's journal by family. The objects stay in a temporary file, so they take no memory."""
 
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Iterator
 from typing import NamedTuple
 
 from pyetcd.envtest.duplicates.rule import Creation, Step, Timeline, peak
@@ -21,6 +20,18 @@ class Family(NamedTuple):
     owner_kind: str
     owner_name: str
     owner_uid: str
+
+    @property
+    def owner(self) -> str:
+        return f"{self.owner_kind} {self.owner_name}" if self.owner_uid else "no controller owner"
+
+
+class Measured(NamedTuple):
+    """``peak`` is the largest number of simultaneous members, and ``size`` counts all that were ever created."""
+
+    family: Family
+    peak: int
+    size: int
 
 
 class Total(NamedTuple):
@@ -58,32 +69,26 @@ class RunHistory:
                 execute(f"INSERT INTO steps VALUES (?, ?, ?, ?, ?, ?) {earliest}", row)
         for step in (Step.CREATED, Step.SHOWN):  # An object that no watch withheld is visible from its creation.
             execute(f"INSERT OR IGNORE INTO steps SELECT {_MEMBER}, ?, created FROM members", [step])
-        for each in self.families():
-            row = each.resource, each.owner_kind, each.prefix, peak(self.timeline(each)), self.size(each)
+        query = f"SELECT {_FAMILY}, count(*) FROM members GROUP BY {_FAMILY} ORDER BY package, min(created)"
+        sizes = [(Family._make(row[:-1]), row[-1]) for row in execute(query)]
+        self.families = [Measured(family, peak(self.timeline(family)), size) for family, size in sizes]
+        for family, *counts in self.families:
+            row = family.resource, family.owner_kind, family.prefix, *counts
             execute("INSERT INTO peaks VALUES (?, ?, ?, ?, ?)", row)
 
     def close(self) -> None:
         self._database.close()
 
-    def families(self) -> Iterator[Family]:
-        query = f"SELECT {_FAMILY} FROM members GROUP BY {_FAMILY} ORDER BY package, min(created)"
-        return map(Family._make, self._database.execute(query))
-
     def timeline(self, family: Family) -> Timeline:
         rows = self._database.execute(f"SELECT time, step, name FROM {_FAMILY_STEPS} ORDER BY time, step", family)
         return ((time, Step(step), name) for time, step, name in rows)
 
-    def limit(self, family: Family) -> int:
+    def largest_peak(self, family: Family) -> int:
         """Return the peak of this run's families that resemble one of another run, or 0 if there are none."""
         query = "SELECT max(peak) FROM peaks WHERE resource = ? AND owner_kind = ?"
         kind = family.resource, family.owner_kind
         (known,) = self._database.execute(f"{query} AND prefix = ?", (*kind, family.prefix)).fetchone()
         return int(known or self._database.execute(query, kind).fetchone()[0] or 0)  # A prefix can be random.
-
-    def size(self, family: Family) -> int:
-        """Return the number of members that were ever created."""
-        query = f"SELECT count(*) FROM members WHERE ({_FAMILY}) = ({_FAMILY_VALUES})"
-        return int(self._database.execute(query, family).fetchone()[0])
 
     def always_has_size(self, family: Family, size: int) -> bool:
         """Return whether this run has families with the prefix of another run's family, and all have ``size``."""

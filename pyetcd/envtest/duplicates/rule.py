@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import OrderedDict
 from collections.abc import Iterable
 from enum import IntEnum
 from typing import NamedTuple
@@ -39,6 +40,22 @@ def peak(timeline: Timeline) -> int:
         existing += (step == Step.CREATED) - (step == Step.DELETED)
         largest = max(largest, existing)
     return largest
+
+
+def first_stale_creation(timeline: Timeline) -> Creation | None:
+    """Return the first creation at which the cache still lacked a member from an earlier reconciliation."""
+    existing = visible = 0
+    unseen: OrderedDict[str, float] = OrderedDict()
+    for time, step, name in timeline:
+        if step == Step.CREATED:
+            if unseen and time - next(iter(unseen.values())) > RECONCILE_SECONDS:
+                return Creation(name, time, existing, visible)
+            unseen[name] = time
+        else:
+            unseen.pop(name, None)
+        existing += (step == Step.CREATED) - (step == Step.DELETED)
+        visible += (step == Step.SHOWN) - (step == Step.HIDDEN)
+    return None
 
 
 def first_duplicate(timeline: Timeline, limit: int, *, can_clear: bool = True) -> Creation | None:

@@ -9,12 +9,14 @@ from dataclasses import replace
 from fnmatch import fnmatchcase
 
 from pyetcd.command_line.plurals import pluralize
-from pyetcd.envtest.duplicates.findings import findings, shortfalls
-from pyetcd.envtest.duplicates.history import RunHistory
+from pyetcd.envtest.duplicates.findings import findings, shortfalls, stale_creations
+from pyetcd.envtest.duplicates.history import Family, RunHistory
+from pyetcd.envtest.duplicates.rule import Creation
 from pyetcd.envtest.run_directory import RunSettings
 from pyetcd.envtest.single_run import COMMAND, finished_run, report
 
 LONG_LAG_SECONDS = 3.0
+NAMED_STALE_CREATIONS = 10
 
 
 def find_duplicates(command: Sequence[str], settings: RunSettings, accepted: Sequence[str]) -> int:
@@ -40,9 +42,8 @@ def find_duplicates(command: Sequence[str], settings: RunSettings, accepted: Seq
         if second.was_interrupted or second.has_errors:
             report("The run with lag did not finish, so there is no result.")
             return second.status
-        if second.status:
-            report(f"The command exited with status {second.status} under the lag. That is not a finding.")
-        has_findings = _report_result(baseline, stack.enter_context(closing(RunHistory(second.directory))), accepted)
+        lagged = stack.enter_context(closing(RunHistory(second.directory)))
+        has_findings = _report_result(baseline, lagged, accepted, second.status)
         if not (has_findings or any(kind == "delayed" for kind, _, _ in second.directory.entries())):
             report("The result is incomplete, because no event was delayed. See the warning above.")
         if has_findings:
@@ -50,10 +51,17 @@ def find_duplicates(command: Sequence[str], settings: RunSettings, accepted: Seq
         return int(has_findings)
 
 
-def _report_result(baseline: RunHistory, lagged: RunHistory, accepted: Sequence[str]) -> bool:
+def _report_result(baseline: RunHistory, lagged: RunHistory, accepted: Sequence[str], status: int) -> bool:
+    def is_accepted(family: Family) -> bool:
+        return any(fnmatchcase(family.prefix, each) for each in accepted)
+
+    all_findings = list(findings(baseline, lagged))
+    stale = [each for each in stale_creations(lagged, all_findings) if not is_accepted(each[0])] if status else []
+    if status and not stale:
+        report(f"The command exited with status {status} under the lag. That is not a finding.")
     count = 0
-    for finding in findings(baseline, lagged):
-        if any(fnmatchcase(finding.family.prefix, each) for each in accepted):
+    for finding in all_findings:
+        if is_accepted(finding.family):
             report(f"Accepted by --accept-prefix: {finding.title}")
         elif finding.doubt:
             counts = f"{finding.peak} at once with lag, {finding.limit} without"
@@ -67,8 +75,21 @@ def _report_result(baseline: RunHistory, lagged: RunHistory, accepted: Sequence[
     if missing := list(shortfalls(baseline, lagged)):
         heading = "The result is incomplete, because the run with lag created fewer objects:"
         advice = "If tests ended early, try a shorter --lag, fewer resources in --only, or longer timeouts."
-        report("\n  ".join([heading, *missing, advice]))
+        report("\n  ".join([heading, *missing, *([] if stale else [advice])]))
+    if stale:
+        _report_stale_creations(stale, status)
     return count > 0
+
+
+def _report_stale_creations(stale: Sequence[tuple[Family, Creation]], status: int) -> None:
+    lines = [f"The command exited with status {status} under the lag, and these were created while a cache was stale:"]
+    for family, creation in stale[:NAMED_STALE_CREATIONS]:
+        counts = f"{creation.existing} existed and the cache showed {creation.visible}"
+        lines.append(f"{family.resource} {family.namespace}/{creation.name} ({family.owner}): {counts}")
+    if unnamed := len(stale[NAMED_STALE_CREATIONS:]):
+        lines.append(f"and {unnamed} more")
+    lines.append("Check whether the failed tests found too many of them, and repeat the search with only those tests.")
+    report("\n  ".join(lines))
 
 
 def _lag_options(settings: RunSettings) -> list[str]:

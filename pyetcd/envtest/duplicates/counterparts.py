@@ -1,0 +1,76 @@
+"""Pairs each family of the run with lag with the family that the same test created in the first run.
+
+The proxy cannot see tests, so it pairs by names and order. Ginkgo shuffles its tests, and names can be random.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
+from pyetcd.envtest.duplicates.history import Family, Measured, RunHistory
+
+
+class Pair(NamedTuple):
+    """``counterpart`` has the same names and position. ``limit`` is its peak, unless another order of tests fits."""
+
+    lagged: Measured
+    counterpart: Measured
+    limit: int
+    is_reordered: bool = False  # The family has the peak of another test, and another family has its counterpart's.
+
+
+def pair_families(baseline: RunHistory, lagged: RunHistory) -> dict[Family, Pair]:
+    """Pair the families of ``lagged``, except those whose resource and owner kind are not in ``baseline``."""
+    before, after = baseline.families, lagged.families
+    prefixes = {_group(each.family) for each in before} & {_group(each.family) for each in after}
+    groups: dict[tuple[str, ...], tuple[list[Measured], list[Measured]]] = defaultdict(lambda: ([], []))
+    for run, families in enumerate((before, after)):
+        for each in families:
+            group = _group(each.family)
+            groups[group if group in prefixes else group[:-1]][run].append(each)  # The other prefixes may be random.
+    return {pair.lagged.family: pair for runs in groups.values() for pair in _pair_group(*runs, baseline)}
+
+
+def _group(family: Family) -> tuple[str, ...]:
+    return family.package, family.resource, family.owner_kind, family.prefix
+
+
+def _pair_group(before: Sequence[Measured], after: Sequence[Measured], baseline: RunHistory) -> Iterator[Pair]:
+    changed: list[tuple[Measured, Measured, bool]] = []
+    spare_peaks: list[int] = []
+    for earlier, later in _by_names(before, after):
+        spare_peaks += (each.peak for each in earlier[len(later) :])
+        largest = max(earlier, key=lambda each: each.peak, default=None)
+        for position, each in enumerate(later):
+            # A family without a counterpart can belong to a repetition of any of these tests.
+            counterpart = earlier[position] if position < len(earlier) else largest
+            counterpart = counterpart or Measured(each.family, baseline.largest_peak(each.family), 0)
+            if counterpart.peak == each.peak:
+                yield Pair(each, counterpart, each.peak)
+            elif counterpart.peak:
+                changed.append((each, counterpart, len(earlier) == len(later) == 1))
+
+    # If any order of the tests explains all peaks, then pairing the largest with the largest does.
+    changed.sort(key=lambda row: -row[0].peak)
+    limits = sorted([*spare_peaks, *(counterpart.peak for _, counterpart, _ in changed)], reverse=True)
+    peaks = {each.peak for each, _, _ in changed}
+    has_smaller_family = any(each.peak < counterpart.peak for each, counterpart, _ in changed)
+    for (each, counterpart, has_unique_name), limit in zip(changed, limits, strict=False):
+        if has_unique_name and not has_smaller_family:  # Otherwise, the names may only number the shuffled tests.
+            yield Pair(each, counterpart, counterpart.peak)
+        else:
+            yield Pair(each, counterpart, limit, limit == each.peak and counterpart.peak in peaks)
+
+
+def _by_names(before: Sequence[Measured], after: Sequence[Measured]) -> list[tuple[list[Measured], list[Measured]]]:
+    """Group by the owner's name and the namespace. A name that only one run has may be random, and is ignored."""
+    owners = {each.family.owner_name for each in before} & {each.family.owner_name for each in after}
+    namespaces = {each.family.namespace for each in before} & {each.family.namespace for each in after}
+    groups: dict[tuple[str, str], tuple[list[Measured], list[Measured]]] = defaultdict(lambda: ([], []))
+    for run, families in enumerate((before, after)):
+        for each in families:
+            owner, namespace = each.family.owner_name, each.family.namespace
+            groups[owner if owner in owners else "", namespace if namespace in namespaces else ""][run].append(each)
+    return list(groups.values())
