@@ -96,3 +96,8 @@ def abridge_warning(warning: str) -> str:
     """Shorten the long warning about client changes, for every output after the first. Other warnings are unchanged."""
     summary, found, _ = warning.partition(" can break clients. ")
     return f"{summary} can break clients. For the list, run 'pyetcd migrate status --json'" if found else warning
+
+
+def format_changed_cluster(change: Mapping[str, str]) -> str:
+    """Format an entry of the status field ``changed_clusters``."""
+    return f"the {change['cluster']} was wiped, restored or replaced: {change['reason']}. {change['next_step']}"

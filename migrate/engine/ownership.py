@@ -137,6 +137,8 @@ class Ownership:
     def read_revision(self) -> int:
         revision = self._cluster.revision()
         if revision != self.revision:
+            if self.revision and is_revision_compacted(self._cluster, self.revision):
+                self._cluster.identity.mark_unverified()  # The quick check cannot detect a restore with a bump.
             self._cluster.identity.check_still_same()  # The response must have come from the destination.
         self.revision = revision
         return revision

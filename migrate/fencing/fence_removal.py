@@ -20,6 +20,7 @@ from pyetcd.remote_cluster.client import ClusterClient
 from pyetcd.remote_cluster.recent_errors import ErrorTracker, describe_error
 
 from ..background_task_names import UNFENCE
+from ..state.changed_clusters import mismatch
 from ..state.options import MigrationOptions
 from ..state.state_file import StateFile
 from ..state.states import PRIMARY_STATES, State
@@ -135,6 +136,8 @@ class ActiveFence:
         if self.state_file.state is State.DONE and "old_cluster" in self.state_file.get("cutover", {}):
             return str(self.state_file.get("cutover")["old_cluster"])
         record = self.state_file.get("fence") or {}
+        if mismatch(self.state_file, "source"):
+            return self._describe_changed_cluster(record)
         if record.get("kind") == "command":
             return (
                 f"fenced: the command {program_only(record['command'])} blocked writes, and only your "
@@ -147,11 +150,25 @@ class ActiveFence:
             exempt = dict.fromkeys((ROOT, self.source.access.user or "the user of the migration's certificate"))
             advice = f"The revoked permissions are listed under 'fence' in {self.state_file.path}" if is_done else UNDO
             return f"fenced: writes are blocked for all users except {' and '.join(exempt)}. {advice}"
-        path = str((self.state_file.state_dir / PASSWORD_FILE).absolute())
+        path = self._password_file
         return (
             "fenced: the cutover enabled authentication to block client writes. The root password is in "
             f"{path}; keep a copy on another machine. {self._manual_removal(path) if is_done else UNDO}"
         )
+
+    def _describe_changed_cluster(self, record: dict[str, Any]) -> str:
+        text = "wiped, restored or replaced: the migration leaves the cluster at --from alone, and cannot fence it"
+        if record.get("kind") == "command":
+            return f"{text}. Run your --unfence-command yourself if you need it"
+        if "password" in record:
+            return f"{text}. If it still has the fence, its root password is in {self._password_file}"
+        if record.get("kind") == "auth":
+            return f"{text}. If it still has the fence, see the revoked permissions in {self.state_file.path}"
+        return text
+
+    @property
+    def _password_file(self) -> str:
+        return str((self.state_file.state_dir / PASSWORD_FILE).absolute())
 
     def _manual_removal(self, password_file: str) -> str:
         access, urls = self.source.access, [self.source.for_endpoint(each).url for each in self.source.endpoints]

@@ -114,6 +114,7 @@ class MigrationLock:
         request = rpc.TxnRequest()
         key = COMPLETED_PREFIX + self.key.removeprefix(LOCK_PREFIX)
         request.success.add().request_put.CopyFrom(rpc.PutRequest(key=key, value=self._value()))
+        self.source.identity.check_still_same()
         self.source.call(TXN, request, bytes)
 
     def is_held_at(self, cluster: ClusterClient) -> bool | None:

@@ -27,6 +27,7 @@ from ..engine.remote_origin import RemoteOrigin
 from ..engine.silent_members import describe_silent_members
 from ..errors import MigrateError
 from ..source.membership import member_discovery
+from ..state.changed_clusters import RESTART_EXPORT, changed_clusters
 from ..state.state_file import StateFile, TargetStateFile
 
 REVIEW_SECONDS = 2.0
@@ -47,10 +48,6 @@ NOT_EXPORTED = (
     "the revision history and each key's version, create revision and mod revision. To preserve them, restore the "
     "target from a snapshot of the source. They are then preserved for as long as both clusters assign the same "
     "revision numbers",
-)
-REMEDY = (
-    "Check the URL, or pass --overwrite to continue with the cluster that is now at that URL. With --overwrite, the "
-    "export starts over and replaces the target's keys with the source's keys"
 )
 
 
@@ -211,6 +208,8 @@ class Export:
         is_renewing = engine is not None and self._origin.is_unreachable and bool(engine.destination.leases.owned)
         if warnings := self._warnings + [STILL_RENEWING] * is_renewing:
             result["warnings"] = warnings
+        if changed := changed_clusters(self.state_file):
+            result["changed_clusters"] = changed
         if stalled := self.errors.stalls():
             result["stands_still"] = stalled
         if self.errors.last:
@@ -234,7 +233,7 @@ class Export:
 
         Also raises WrongCluster if the source's endpoints belong to more than one cluster.
         """
-        source = ClusterIdentity(self.source, self.state_file, "source", lambda cluster: None, lambda: REMEDY)
+        source = ClusterIdentity(self.source, self.state_file, "source", lambda cluster: None, lambda: RESTART_EXPORT)
         if self._has_unfinished_copy(source):
             source.check_endpoints()
             self._adopt_target(overwrite=True)
@@ -274,7 +273,9 @@ class Export:
         )
 
     def _target_identity(self) -> ClusterIdentity:
-        return ClusterIdentity(self.target, self.state_file, "target", self._has_history_of_source, lambda: REMEDY)
+        return ClusterIdentity(
+            self.target, self.state_file, "target", self._has_history_of_source, lambda: RESTART_EXPORT
+        )
 
     def _has_history_of_source(self, cluster: ClusterClient) -> bool | None:
         lockstep = self._engine.lockstep if self._engine else self.state_file.get("lockstep")

@@ -14,6 +14,7 @@ from urllib.parse import urlsplit
 from pyetcd.base.memory_sizing import estimate_memory, memory_limit, value_cache_limit
 
 from ..formatting import format_size
+from ..source.membership import host_of, list_members
 from .context import Context
 from .flag_table import DEFAULT_QUOTA
 from .results import BLOCKER, OK, WARNING, Finding
@@ -21,6 +22,7 @@ from .results import BLOCKER, OK, WARNING, Finding
 COPIES = 3  # disk space as a multiple of the source's size: the snapshot, the database, and the WAL or an old copy
 NEARLY_FULL = 0.8
 ASSUMED_VALUE_BYTES = 500  # for a source whose keys cannot be counted
+LOCALHOST = ("localhost", "127.0.0.1", "::1", "")  # A Unix socket has no host.
 PORT_IN_USE = "the port is already in use; choose another port, or stop the process that uses it"
 
 
@@ -125,6 +127,21 @@ def check_ports(listen_urls: Sequence[str]) -> Iterator[Finding]:
     yield from (Finding("ports", BLOCKER, each) for each in problems)
     if urls and not problems:
         yield Finding("ports", OK, f"the mirror can listen on {', '.join(urls)}")
+
+
+def check_reachability(context: Context) -> Iterator[Finding]:
+    """Warn if clients on other machines may use the source, but cannot reach the mirror."""
+    if context.proxy or not context.listen_urls or any(host_of(url) not in LOCALHOST for url in context.listen_urls):
+        return
+    source = context.source.client
+    advertised = (url for member in list_members(source) for url in member.clientURLs)
+    if other := next((url for url in (*source.endpoints, *advertised) if host_of(url) not in LOCALHOST), ""):
+        text = (
+            f"the mirror listens only on localhost, but the source is at {other}, so clients on other machines cannot "
+            "switch to the mirror. Start it with --listen-client-urls and --advertise-client-urls for a reachable "
+            "address"
+        )
+        yield Finding("address", WARNING, text)
 
 
 def is_port_in_use(url: str) -> bool:

@@ -80,6 +80,7 @@ class Check:
     move: Severities = field(default_factory=dict)
 
 
+REACHABILITY = Check("address", machine.check_reachability, if_unknown=WARNING, mirror=UNTIL_CUTOVER)
 SETTINGS_CHECKS = (
     Check(settings.SUBJECT, settings.check_stricter_settings, if_etcd, WARNING, mirror=EVERY_STEP, move=EVERY_STEP),
     Check("compaction", settings.check_compaction, if_quorum, WARNING, mirror=EVERY_STEP, move=EVERY_STEP),
@@ -134,6 +135,7 @@ CHECKS = (
     Check("proxy", source.check_proxy, if_etcd, WARNING, mirror=WARNS_AT_START, move=WARNS_AT_START),
     Check("direct clients", source.check_clients, if_quorum, if_unknown=WARNING, mirror=PLAN_ONLY, move=PLAN_ONLY),
     Check("ports", lambda context: machine.check_ports(context.listen_urls), always, mirror=PLAN_ONLY),
+    REACHABILITY,
     Check("clock", source.explain_clocks, mirror=PLAN_ONLY),
 )
 

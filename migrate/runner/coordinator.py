@@ -17,6 +17,7 @@ from ..engine.save_overwritten_values import describe_undone_writes
 from ..errors import MigrateError
 from ..fencing.fence_removal import ActiveFence
 from ..fencing.pause import raise_if_canceled
+from ..state.changed_clusters import describe_changes, mismatch
 from ..state.operation_mutex import OperationLock
 from ..state.state_file import StateFile
 from ..state.states import PRIMARY_STATES, State
@@ -65,6 +66,9 @@ class Target(Protocol):
         """Return the steps of a cutover. Raises MigrateError if the options do not suit this target."""
 
     def poll_health(self) -> None: ...
+
+    def check_clusters(self) -> None:
+        """Find out whether a cluster has changed (state/changed_clusters.py). Call ``poll_health`` first."""
 
     def readings(self) -> Readings | None:
         """Return None unless replication has begun. This method sends no request."""
@@ -153,6 +157,8 @@ class CutoverCoordinator:
         return {**report, "warnings": warnings} if warnings else report
 
     def conditions(self, switch: Direction, options: CutoverOptions) -> list[Precondition]:
+        if changes := describe_changes(self._state_file):  # Every other obstacle would be a consequence.
+            return [Precondition(False, text, transient=True) for text in changes]
         return switch_conditions(switch, self._state_file.state, self.target.name, self.target.readings(), options)
 
     def _operator_conditions(self, switch: Direction, options: CutoverOptions) -> list[Precondition]:
@@ -165,7 +171,8 @@ class CutoverCoordinator:
         return self.router.is_pending and saved("pending_route") == saved("routing") and saved(switch) is not None
 
     def _dry_run(self, switch: Direction, options: CutoverOptions, conditions: list[Precondition]) -> dict[str, Any]:
-        if self._state_file.state is not REQUIRED_STATES[switch] or not self._are_both_available():
+        is_possible = self._state_file.state is REQUIRED_STATES[switch] and not describe_changes(self._state_file)
+        if not (is_possible and self._are_both_available()):
             return {**conditions_as_json(conditions), "warnings": []}
         self._lock.wait_for_background()  # Those renewals would look like the work of clients.
         old, new, _ = self.target.switch_parts(options)
@@ -241,9 +248,8 @@ class CutoverCoordinator:
             if self._state_file.state is not State.REVERSING:
                 is_done = self._state_file.state is State.DONE
                 reason = "The migration is already complete" if is_done else "A cutover must finish first"
-                raise MigrateError(
-                    f"cannot complete the migration in the state '{self._state_file.state.value}'. {reason}"
-                )
+                problem = f"cannot complete the migration in the state '{self._state_file.state.value}'"
+                raise MigrateError(". ".join([problem, reason, *describe_changes(self._state_file)]))
             warnings = self._require_clients_moved(request)
             self._state_file.commit_state(State.DONE, next_ready=None, routing=None, pending_route=None)
             self._lock.run_final_step(partial(self._end_reverse, bool(request.get("unfence"))))
@@ -251,12 +257,17 @@ class CutoverCoordinator:
 
     def _require_clients_moved(self, request: dict[str, Any]) -> list[str]:
         self.target.poll_health()
+        self.target.check_clusters()
+        if request.get("unfence") and mismatch(self._state_file, "target"):
+            return [f"{self.target.name.capitalize()} was wiped, restored or replaced. Point the clients at the source"]
         if request.get("unfence") and (readings := self.target.readings()) and is_unavailable(readings.target_problems):
             return ["The target is unavailable. If it is lost, point the clients at the source"]
-        prefix = bytes.fromhex(self._state_file.get("prefix_hex", ""))
-        found = review_completion(
-            self._fence.source, prefix, self.target.replicated_leases(), self.target.forwarded_renewals
-        )
+        found = Inspection([], [])
+        if not mismatch(self._state_file, "source"):  # The clients of another cluster are no obstacle.
+            prefix = bytes.fromhex(self._state_file.get("prefix_hex", ""))
+            found = review_completion(
+                self._fence.source, prefix, self.target.replicated_leases(), self.target.forwarded_renewals
+            )
         if problem := self.router.try_route():
             found.blockers.append(problem)
         if found.blockers and not request.get("accept_unfenced_clients"):
@@ -265,14 +276,14 @@ class CutoverCoordinator:
         return found.accepted().warnings
 
     def _completion_report(self, *notices: str) -> dict[str, Any]:
-        fenced = self._state_file.get("fence") is not None
+        fenced = self._state_file.get("fence") is not None and not mismatch(self._state_file, "source")
         report = {"state": State.DONE.value, "source_fenced": fenced, "old_cluster": self._fence.describe_access()}
         warnings = [*notices, *describe_undone_writes(self._state_file.get("foreign_writes", 0))]
         return {**report, "warnings": warnings} if warnings else report
 
     def _end_reverse(self, unfence: bool) -> None:
         self.target.end_replication()
-        if unfence:
+        if unfence and not mismatch(self._state_file, "source"):
             self._fence.remove()
         run_or_retry_later(SAVE_STATE, self._state_file.save, self._errors)
 

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from ..background_task_names import ROUTE
 from ..errors import MigrateError
+from ..state.changed_clusters import changed_clusters
 from ..state.state_file import StateFile
 from ..state.states import PRIMARY_STATES, State, StateKey
 
@@ -57,6 +58,7 @@ def build_status(migration: RunningMigration) -> dict[str, Any]:
 def _fields(m: RunningMigration) -> Iterator[tuple[str, Any]]:
     state = m.state_file.state
     yield "state", state.value
+    yield "changed_clusters", changed_clusters(m.state_file) or None
     yield "source", m.fence.source.endpoints
     yield "endpoint", m.fence.source.endpoint
     yield "serves", list(m.options.client_urls)
@@ -79,6 +81,8 @@ def recorded_status(data_dir: Path) -> dict[str, Any]:
     if not state_file.path.exists():
         raise MigrateError(f"no migration found in {data_dir}")
     status = {"running": False, **without_passwords(state_file.as_dict())}
+    if changed := changed_clusters(state_file):
+        status["changed_clusters"] = changed
     return {**status, "route_error": NOT_ROUTED} if "pending_route" in status else status
 
 

@@ -147,6 +147,7 @@ class StateRecord(TypedDict, total=False):
     pending_route: Routing | None  # The commands of a switch whose clients may still be held.
 
     # Replication to the old cluster or to the target of an export
+    member: dict[str, Any] | None  # The identity of a mirror that is the primary (methods/mirror/member_identity.py).
     reverse_at: int | None  # The last revision that the old cluster has received.
     lockstep: bool | None  # Whether both clusters have the same revision numbers.
     lockstep_end: LockstepEnd | None
@@ -170,6 +171,6 @@ StateKey = Literal[
     "is_etcd", "is_kine", "base", "next_ready", "moved_in", "recopies", "synced_at", "suspended", "claim", "fence",
     "closed", "left_fence", "cutover", "rollback", "reverse_at", "lockstep", "foreign_writes", "unmended", "position",
     "prefix_hex", "target", "source_tls", "destination", "move_to", "seed", "passwords", "target_fence",
-    "target_closed", "routing", "pending_route", "lockstep_end", "adopted", "proxy",
+    "target_closed", "routing", "pending_route", "lockstep_end", "adopted", "proxy", "member",
 ]  # fmt: skip
 """The keys of StateRecord, which a type checker cannot derive."""

@@ -19,7 +19,8 @@ import grpc
 from pyetcd.grpc_client.sockets import is_local_failure, open_socket
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.client import ClusterClient
-from pyetcd.remote_cluster.connection_settings import read_endpoints
+from pyetcd.remote_cluster.cluster_identity import ClusterIdentity
+from pyetcd.remote_cluster.connection_settings import AccessSettings, read_endpoints
 from pyetcd.remote_cluster.errors import UnverifiedCluster, WrongCluster
 
 from ..errors import MigrateError
@@ -72,7 +73,7 @@ def source_condition(
 
     Args:
         state_file: The migration's state file.
-        source: The running migration's client. Without its credentials, only connections are tested.
+        source: The running migration's client. Without it, the addresses are asked without credentials.
         own_urls: The mirror's listen URLs, which a source with default settings can also advertise.
         is_assumed: Whether the user has passed --assume-source-lost.
         target: What the message calls the side that would be promoted.
@@ -90,7 +91,7 @@ def source_condition(
         with ThreadPoolExecutor(MAX_PROBES) as pool:
             probes.update(zip(new, pool.map(probe, new.values()), strict=True))
 
-    query = partial(_query, source, state_file) if source else _connect
+    query = partial(_query, source, state_file) if source else partial(_query_anonymously, state_file)
     endpoints, members = (
         [*(source.endpoints if source else ()), *known_endpoints(state_file)],
         known_members(state_file),
@@ -167,9 +168,26 @@ def _query(source: ClusterClient, state_file: StateFile, url: str) -> Probe:
             if not status.leader and state_file.get("is_etcd", True):
                 return Probe(Answer.NO_LEADER, status.header.member_id, read_members(member))
             found = Probe(Answer.WORKING)
-        if url in source.endpoints and _is_other_cluster(source, url):
+        if _is_other_cluster(source, url) if url in source.endpoints else _contradicts(state_file, url, source.access):
             return Probe(Answer.OTHER_CLUSTER)
     return found
+
+
+def _query_anonymously(state_file: StateFile, url: str) -> Probe:
+    found = _connect(url)
+    return Probe(Answer.OTHER_CLUSTER) if found.answer is Answer.LISTENING and _contradicts(state_file, url) else found
+
+
+def _contradicts(state_file: StateFile, url: str, access: AccessSettings | None = None) -> bool:
+    """Return whether the server at ``url`` contradicts the saved identity of the source."""
+    with suppress(grpc.RpcError, MigrateError, OSError), closing(ClusterClient([url], access)) as client:
+        client.is_kine = bool(state_file.get("is_kine"))
+        identity = ClusterIdentity(client, state_file, "cluster", lambda _: None, str)
+        try:
+            identity.check_connection(client.for_endpoint(client.endpoint))
+        except WrongCluster:
+            return True
+    return False
 
 
 def _read_status(member: ClusterClient) -> tuple[ClusterClient, rpc.StatusResponse]:

@@ -14,9 +14,11 @@ from pyetcd.remote_cluster.recent_errors import describe_error
 from pyetcd.remote_cluster.supervised_thread import run_or_retry_later
 
 from ..background_task_names import SAVE_STATE
+from ..compare.diff import format_key
+from ..engine.handover import name_keys
 from ..errors import MigrateError
 from ..fencing.pause import Pause
-from ..formatting import capitalize_first
+from ..formatting import capitalize_first, format_count
 from ..state.operation_mutex import OperationLock
 from ..state.states import State
 from .options import CutoverOptions, Direction
@@ -78,6 +80,7 @@ class Switch:
             self.open()
             self.reverse()
             self.route()
+        self.check_late_writes()
         self.finish()
         if problem := proxy_problem_after_route(self._state_file):
             self._failures.append(f"However, {problem}")
@@ -193,6 +196,20 @@ class Switch:
             self._failures.append(capitalize_first(problem))
         elif self.options.holds_clients:
             self.report["hold_ms"] = self.pause.milliseconds
+
+    def check_late_writes(self) -> None:
+        keys, problem = self.old.find_late_writes(self.stream.position())
+        if problem:
+            warning = f"Writes that {self.old.name} accepted after the cutover may have gone unnoticed: {problem}"
+            self.report.setdefault("warnings", []).append(warning)
+        if keys:
+            self.report["late_keys"] = list(map(format_key, keys))
+            self._failures.append(
+                f"However, clients still wrote to {self.old.name}, so {self.new.name} lacks the last changes of "
+                f"{format_count(len(keys), 'key')}: {name_keys(keys)}. The field cutover.late_keys of 'pyetcd migrate "
+                "status --json' lists them all. Stop those clients. Then repeat the changes, or discard "
+                f"{self.new.name} and migrate again with another --data-dir"
+            )
 
     def finish(self) -> None:
         if not self._failures:

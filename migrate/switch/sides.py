@@ -22,6 +22,7 @@ from ..formatting import capitalize_first
 from ..preflight.source_checks import KINE_WARNING
 from ..source.lag import LagTracker
 from ..state.states import State
+from .late_kine_writes import LateWrites, find_late_writes
 from .options import CutoverOptions
 from .preconditions import Inspection
 from .remaining_clients import REMEDY, RemainingClients, written_keys
@@ -107,6 +108,10 @@ class Side:
     def ends_at(self, position: int) -> bool:
         """Return whether ``position`` has every change that matters. Raises MigrateError if the fence leaks."""
         return self.revision() <= position
+
+    def find_late_writes(self, position: int) -> LateWrites:
+        """Return the writes after ``position`` that the fence has let through. The clients already work again."""
+        return LateWrites([], "")
 
     def require_open(self) -> None:
         """Remove the fence of an earlier attempt, or raise MigrateError."""
@@ -299,7 +304,7 @@ class KineSide(RemoteSide):
         super().__init__("the source", active, options, "command" if options.fence == "command" else "none")
         self._lag = lag
         self._stops_clients = options.holds_clients or self._kind == "command" or (forwards and options.fence == "none")
-        self._written_at = 0.0
+        self._written_at = self._observe_until = 0.0
 
     def describe_clients(self, target: str) -> dict[str, Any]:
         return {"warnings": [capitalize_first(KINE_WARNING)]}
@@ -315,8 +320,15 @@ class KineSide(RemoteSide):
 
     def watch_for_writes(self, position: int, pause: Pause) -> bool:
         self._written_at = self._written_at or self._lag.written_at
+        if self._stops_clients:  # The wait that ``prepare`` has skipped follows the commit.
+            self._observe_until = time.monotonic() + QUIET_SECONDS
         pause.sleep(KINE_CONFIRM_SECONDS)
         return True
+
+    def find_late_writes(self, position: int) -> LateWrites:
+        found = find_late_writes(self._client, position, self._observe_until)
+        prefix = bytes.fromhex(self._active.state_file.get("prefix_hex", ""))
+        return found._replace(keys=[key for key in found.keys if key.startswith(prefix)])
 
     def ends_at(self, position: int) -> bool:
         self._require_no_write()

@@ -13,6 +13,7 @@ from typing import Any
 
 from ..formatting import (
     abridge_warning,
+    format_changed_cluster,
     format_copy,
     format_count,
     format_duration,
@@ -104,8 +105,11 @@ def _reverse(reverse: Result, target: str = "the new member", if_diverged: str =
 def _operation_summary(report: Result) -> str:
     pause = f", writes paused for {report['pause_ms']} ms" if "pause_ms" in report else ""
     hashes = "; the hashes were DIFFERENT afterward" if report.get("hash_after", {}).get("equal") is False else ""
+    late = (
+        f"; late writes to {format_count(len(report['late_keys']), 'key')} are MISSING" if "late_keys" in report else ""
+    )
     forced = "forced " if "forced" in report else ""
-    return f"{forced}at revision {report['revision']}, {format_past(report['at'])}{pause}{hashes}"
+    return f"{forced}at revision {report['revision']}, {format_past(report['at'])}{pause}{hashes}{late}"
 
 
 def _lockstep_end(end: Result) -> str:
@@ -123,6 +127,7 @@ def _state(state: str, target: str = "this member") -> str:
 STATUS: Fields = {
     "state": ("State", _state),
     "running": ("Process", lambda _: "not running"),
+    "changed_clusters": ("ERROR", lambda changes: "\n".join(map(format_changed_cluster, changes))),
     "source": ("Source", _addresses),
     "target": ("Target", _addresses),
     "prefix": ("Prefix", str),

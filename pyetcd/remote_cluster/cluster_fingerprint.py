@@ -1,11 +1,13 @@
 """Identify a cluster by a few facts from its history, such as "the key /a was modified at revision 12".
 
-An unrelated cluster is very unlikely to have modified the same keys at the same revisions.
+An unrelated cluster is very unlikely to have modified the same keys at the same revisions. A restored cluster has the
+older facts too, so its position in the Raft log is compared as well.
 """
 
 from __future__ import annotations
 
 from operator import itemgetter
+from typing import NamedTuple
 
 import grpc
 
@@ -80,6 +82,32 @@ class ClusterFingerprint:
         for key in [key for key, revision in self.current.items() if current.get(key) != revision]:
             self.retire(key)
         self.current = current
+
+
+class LogPosition(NamedTuple):
+    """A Raft index, and a revision that the cluster had not exceeded at that index."""
+
+    revision: int
+    raft_index: int
+
+    def is_restored_at(self, later: LogPosition) -> bool:
+        """Return whether the revision has risen by more than the Raft index, which only a restore can cause.
+
+        A Raft entry creates at most one revision. A restore begins a new log, and can also bump the revision. Unlike
+        the history of the keys, this evidence survives a compaction.
+        """
+        return later.revision - self.revision > max(later.raft_index - self.raft_index, 0)
+
+
+def read_log_position(cluster: ClusterClient) -> LogPosition | None:
+    """Return a member's revision and a Raft index that includes that revision, or None if it does not report them."""
+    if cluster.is_kine:
+        return None
+    try:
+        status = cluster.status()
+    except grpc.RpcError:  # Some releases show their status only to the root role.
+        return None
+    return LogPosition(status.header.revision, status.raftIndex) if status.raftIndex else None
 
 
 def read_mod_revision(cluster: ClusterClient, key: bytes, revision: int = 0) -> int:

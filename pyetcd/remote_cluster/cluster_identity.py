@@ -3,7 +3,7 @@
 The cluster ID is not enough for this purpose. etcd derives the ID from the startup flags, so unrelated clusters can
 have the same ID. This module therefore also keeps a fingerprint of the cluster's history. The fingerprint consists of a
 few facts such as "the key /a was modified at revision 12". A cluster that contradicts one of these facts is a different
-cluster.
+cluster. So is a cluster that was restored from a snapshot, unless its history proves that it has lost nothing.
 
 The caller may have a copy of the cluster's data with the same revision numbers. In that case, this module also checks
 that the cluster and the copy have the same history, by comparing their hashes.
@@ -19,9 +19,9 @@ ClusterIdentity has three checks:
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from threading import Lock, RLock
 from typing import Any, Protocol
 
@@ -30,7 +30,16 @@ import grpc
 from pyetcd.pb import rpc_pb2 as rpc
 
 from .client import TXN, ClusterClient
-from .cluster_fingerprint import MAX_CHANGES, ClusterFingerprint, ModRevisions, has_change, read_mod_revision
+from .cluster_fingerprint import (
+    MAX_CHANGES,
+    ClusterFingerprint,
+    LogPosition,
+    ModRevisions,
+    has_change,
+    read_log_position,
+    read_mod_revision,
+)
+from .compaction import is_revision_compacted
 from .endpoint_check import READS
 from .errors import ClusterError, ClusterUnavailable, MemberExited, UnverifiedCluster, WrongCluster
 from .member_discovery import MemberDiscovery
@@ -62,6 +71,10 @@ class ClusterIdentity:
         name: The name of the identity's entry in that file.
         advice: A function that returns text to append to error messages. The text tells the user what to do next.
         operation: What error messages call the running operation, such as "this migration".
+
+    Attributes:
+        mismatch: Why the cluster counts as changed, or "". A cluster has changed if a given endpoint leads to another
+            cluster, and no endpoint leads to the expected one. The saved record has the same text.
     """
 
     def __init__(
@@ -92,6 +105,9 @@ class ClusterIdentity:
         self.revision = int(record.get("revision", 0))  # the cluster has reached at least this revision
         # Earlier versions saved these entries here, and migrate/engine/destination.py still needs them.
         self._earlier_entries = {name: record[name] for name in ("written", "strays") if name in record}
+        self._log_position = LogPosition(*record["log"]) if "log" in record else None
+        self.mismatch = self._refusal = ""
+        self._failed: set[str] = set()  # the endpoints that have failed their check since any endpoint last passed it
         self.fingerprint = ClusterFingerprint(
             {bytes.fromhex(key): revision for key, revision in record.get("changes", ())}
         )
@@ -114,7 +130,8 @@ class ClusterIdentity:
         """Raise ClusterUnavailable for a stopped member, so that threads do not take turns waiting for that member."""
         if len(self.client.all_endpoints) > 1:
             member = self.client.for_endpoint(endpoint)
-            member.require_response(member.retry_timeout)
+            with self._recording_failure(endpoint):
+                member.require_response(member.retry_timeout)
 
     def mark_unverified(self, endpoint: str = "") -> None:
         if endpoint:
@@ -242,9 +259,20 @@ class ClusterIdentity:
             raise
 
     def check_connection(self, cluster: ClusterClient) -> None:
-        header = self._header(cluster, cluster.endpoint)
-        if not self._matches_fingerprint(cluster):
-            self._has_known_change(cluster, cluster.endpoint, header)  # This raises the error for a contradiction.
+        with self._advising():
+            header = self._header(cluster, cluster.endpoint)
+            if not self._matches_fingerprint(cluster):
+                self._has_known_change(cluster, cluster.endpoint, header)  # This raises the error for a contradiction.
+            self._require_not_restored(cluster, header)
+
+    def update_mismatch(self) -> None:
+        """Check the cluster now, instead of relying on the last request."""
+        with suppress(grpc.RpcError, ClusterError):
+            try:
+                self.check_still_same()
+            except WrongCluster:
+                self.mark_unverified()
+                self.check_endpoints()
 
     def _matches_fingerprint(self, cluster: ClusterClient) -> bool:
         for key, revision in self._latest_first():
@@ -261,7 +289,8 @@ class ClusterIdentity:
         """
         self.mark_unverified(endpoint)
         if endpoint in self.client.endpoints:
-            self._verify(endpoint)
+            with self._advising(), self._recording_failure(endpoint):
+                self._verify(endpoint)
             return
         # The user did not choose this endpoint, so another cluster there gets no password and is only an outage. A
         # cluster without any history cannot be told apart from another one.
@@ -271,6 +300,29 @@ class ClusterIdentity:
                 self._verify(endpoint)
                 return
         raise ClusterUnavailable(f"cannot reach or recognize the cluster at its advertised address {endpoint}")
+
+    @contextmanager
+    def _advising(self) -> Iterator[None]:
+        try:
+            yield
+        except WrongCluster as error:
+            raise type(error)(f"{error}. {self.advice()}") from None
+
+    @contextmanager
+    def _recording_failure(self, endpoint: str) -> Iterator[None]:
+        try:
+            yield
+        except (grpc.RpcError, ClusterError) as error:
+            with self._lock:
+                self._failed.add(endpoint)
+                if isinstance(error, WrongCluster):
+                    self._refusal = str(error)
+                if self._failed.issuperset(self.client.endpoints) and not self._verified:
+                    self.mismatch = self._refusal
+            if self.mismatch and "mismatch" not in self.state_file.get(self.name, {}):
+                with suppress(OSError):  # The next failure tries again.
+                    self.state_file.save(**self.as_dict())
+            raise
 
     def _verify(self, endpoint: str) -> None:
         cluster, before = self.client.for_endpoint(endpoint), self.revision
@@ -293,11 +345,13 @@ class ClusterIdentity:
                 endpoint, header, "the endpoint's revision history does not match the history of the expected cluster"
             )
         if not (recognized or shares):
-            raise UnverifiedCluster(
-                f"cannot verify that {endpoint} belongs to the cluster that {self.operation} uses. {self.advice()}"
-            )
+            self._require_not_restored(cluster, header)
+            raise UnverifiedCluster(f"cannot verify that {endpoint} belongs to the cluster that {self.operation} uses")
         with suppress(MemberExited):
-            self.update_fingerprint(cluster)
+            self._update_fingerprint(cluster, self._require_not_restored(cluster, header))
+        with self._lock:
+            self.mismatch = self._refusal = ""
+            self._failed.clear()
         with suppress(OSError):  # the previously saved record also identifies this cluster
             self.state_file.save(**self.as_dict())
         self._verified.add(endpoint)
@@ -347,6 +401,21 @@ class ClusterIdentity:
             recognized = recognized or found is True
         return recognized
 
+    def _require_not_restored(self, cluster: ClusterClient, header: rpc.ResponseHeader) -> LogPosition | None:
+        """Return the cluster's position in its Raft log. Raises WrongCluster if that position reveals a restore."""
+        known, found = self._log_position, read_log_position(cluster)
+        if self._is_restored(cluster, known, found):
+            raise self._wrong_cluster(cluster.endpoint, header, "that cluster was restored from a snapshot")
+        return found
+
+    def _is_restored(self, cluster: ClusterClient, known: LogPosition | None, found: LogPosition | None) -> bool:
+        """A cluster that was restored without a bump and has the last known write continues the same history."""
+        if not (known and found and known.is_restored_at(found)):
+            return False
+        last = self.revision
+        writes = (has_change(cluster, key, revision) for key, revision in self._latest_first() if revision == last)
+        return is_revision_compacted(cluster, last) or not any(writes)
+
     def _is_empty(self, cluster: ClusterClient) -> bool:
         """Return True if ``cluster`` has no keys and no identifying data is saved for the expected cluster.
 
@@ -370,7 +439,7 @@ class ClusterIdentity:
             f"{endpoint} does not belong to the cluster that {self.operation} uses, because {reason}. The endpoint "
             "reports "
             f"cluster ID {header.cluster_id:x}, and the expected ID is {self.cluster_id or 0:x}. The cluster at "
-            f"{endpoint} was not modified. {self.advice()}"
+            f"{endpoint} was not modified"
         )
 
     # -- the saved identity ------------------------------------------------------------------------------------------
@@ -384,6 +453,13 @@ class ClusterIdentity:
 
         Raises ClusterUnavailable if the client ``cluster`` is now connected to a different cluster.
         """
+        known, found = self._log_position, read_log_position(cluster)
+        if self._is_restored(cluster, known, found):
+            self.mark_unverified()
+            raise ClusterUnavailable(f"{cluster.endpoint} now belongs to a different cluster than before")
+        self._update_fingerprint(cluster, found)
+
+    def _update_fingerprint(self, cluster: ClusterClient, position: LogPosition | None) -> None:
         page = cluster.range(rpc.RangeRequest(key=b"\0", range_end=b"\0", limit=MAX_CHANGES // 2, keys_only=True))
         first = {kv.key: kv.mod_revision for kv in sorted(page.kvs, key=lambda kv: not kv.lease)}
         others = {key: read_mod_revision(cluster, key) for key in list(self.fingerprint.current) if key not in first}
@@ -396,6 +472,8 @@ class ClusterIdentity:
                 {**first, **{key: revision for key, revision in others.items() if revision}, **written}
             )
             self.cluster_id, self.revision = page.header.cluster_id, max(page.header.revision, *written.values(), 0)
+            if position and cluster.has_quorum:  # Only a later linearizable read includes every entry up to that index.
+                self._log_position = LogPosition(page.header.revision, position.raft_index)
 
     def stay_recognizable(self) -> None:
         if self.fingerprint and not self.fingerprint.current:
@@ -425,6 +503,10 @@ class ClusterIdentity:
                 return {}
             changes = [[key.hex(), revision] for key, revision in self.fingerprint.all().items()]
             known = {"id": f"{self.cluster_id:x}", "revision": self.revision, "changes": changes}
+            if self._log_position:
+                known["log"] = list(self._log_position)
+            if self.mismatch:
+                known["mismatch"] = self.mismatch
             if self.client.discovered:
                 known["members"] = list(self.client.discovered.values())
             return {self.name: {**known, **self._earlier_entries}}

@@ -37,6 +37,7 @@ from ...preflight.plan import FENCES
 from ...runner.coordinator import FENCE_SECONDS, SHUTDOWN_SECONDS, STARTUP_SECONDS, CutoverCoordinator
 from ...source.compaction_sync import sync_compaction
 from ...source.membership import save_membership
+from ...state.changed_clusters import next_step
 from ...state.operation_mutex import SHUTDOWN_TIMEOUT_SECONDS, OperationLock
 from ...state.options import MigrationOptions
 from ...state.state_file import StateFile
@@ -45,6 +46,7 @@ from ...switch.options import CutoverOptions
 from .copy.auth import AuthReader
 from .copy.full_resync import FullResync
 from .copy.prepare_data_dir import DataDirPreparer
+from .member_identity import find_member_mismatch
 from .mirror_target import MirrorTarget
 from .overwrite_check import OverwriteCheck
 from .replication.access_guard import AccessGuard
@@ -89,7 +91,8 @@ class Migration:
         self.log = log
         self.errors = ErrorTracker(log, identifiers=IDENTIFIERS)
         self.source = ClusterClient(options.endpoints, options.access)
-        self.identity = ClusterIdentity(self.source, state_file, "cluster", self._shares_history, self._advice)
+        advice = partial(next_step, state_file, "source")
+        self.identity = ClusterIdentity(self.source, state_file, "cluster", self._shares_history, advice)
         self.preparer = DataDirPreparer(options, state_file, builder, self.identity, self.errors)
         self.progress = self.preparer.progress
         self.restart_needed = self.shutdown_requested = False
@@ -121,18 +124,6 @@ class Migration:
     def _shares_history(self, cluster: ClusterClient) -> bool | None:
         return None if self.replication is None else self.replication.shares_history(cluster)
 
-    def _advice(self) -> str:
-        if self.state_file.state in PRIMARY_STATES:
-            return (
-                "Check that --from has the URLs of the old cluster. If you have replaced the old cluster on "
-                "purpose, pass --overwrite. That option overwrites all keys in the cluster at --from with the "
-                "keys of the new member"
-            )
-        return (
-            "Check that --from has the URLs of the original source. If you have restored or replaced the source on "
-            "purpose, restart the migration and pass --overwrite. That option discards the data that was copied so far"
-        )
-
     # -- lifecycle ---------------------------------------------------------------------------------------------------
 
     def prepare(self) -> None:
@@ -142,7 +133,7 @@ class Migration:
 
         - Another process is running on a copy of this data directory, and has taken over from the source cluster.
         - The migration is already complete, or the directory belongs to a member that is not part of a migration.
-        - An endpoint does not belong to the source cluster.
+        - An endpoint does not belong to the source cluster, and the member is not the primary.
         - Copying the source cluster's data fails.
         """
         self.fence.primary_lease.check_no_other_primary()
@@ -206,7 +197,7 @@ class Migration:
         if self.state_file.state is State.FOLLOWING and (self.source.has_quorum or not self.options.once):
             replication.replicator.start()
         elif self.state_file.state is State.REVERSING:
-            replication.start_reverse()
+            self._resume_reverse(replication)
         if not self.options.once:  # the verification of a one-time copy replicates leases, users and compactions
             self._start_tasks(replication)
         # A source that was down at startup may return empty, and the mirror then has the only copy.
@@ -214,6 +205,14 @@ class Migration:
             self._tasks.append(OverwriteCheck(replication, self.preparer))
             self._tasks[-1].start()
         self._has_begun.set()
+
+    def _resume_reverse(self, replication: Replication) -> None:
+        if reason := find_member_mismatch(replication.member, self.state_file, self.fence.migration_lock.key):
+            self.state_file.save(member={"mismatch": reason})
+            advice = next_step(self.state_file, "target")
+            self.errors.record("not replicating to the old cluster", f"{reason}. {advice}")
+        else:
+            replication.start_reverse()
 
     def _build_replication(self, member: MirrorMember) -> Replication:
         leases, users = LeaseSync(self.source, member), AuthSync(self.source, member, self._auth.read)

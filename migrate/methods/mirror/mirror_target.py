@@ -6,6 +6,8 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any
 
+from pyetcd.remote_cluster.cluster_identity import ClusterIdentity
+
 from ...engine.handover import review_switch, review_unanswered_writes, settle
 from ...errors import MigrateError
 from ...fencing.fence_removal import ActiveFence
@@ -16,10 +18,11 @@ from ...preflight.facts import UNKNOWN, ClusterFacts
 from ...preflight.flag_table import FlagValues
 from ...preflight.plan import KINE_STEPS, cutover_steps
 from ...preflight.results import WARNING
-from ...preflight.table import SETTINGS_CHECKS, find_blockers, run_checks
+from ...preflight.table import REACHABILITY, SETTINGS_CHECKS, find_blockers, run_checks
 from ...state.operation_mutex import OperationLock
 from ...state.state_file import StateFile
 from ...state.states import State
+from ...switch.health import is_unavailable
 from ...switch.lost_source import source_condition
 from ...switch.options import CutoverOptions, Direction
 from ...switch.preconditions import (
@@ -80,6 +83,12 @@ class MirrorTarget:
         if self.replication is not None:
             self.replication.health.poll()
 
+    def check_clusters(self) -> None:
+        if self.replication is not None and not is_unavailable(self.replication.health.source_problems):
+            identity = self.replication.source.identity
+            assert isinstance(identity, ClusterIdentity)
+            identity.update_mismatch()
+
     def readings(self) -> Readings | None:
         replication = self.replication
         if replication is None or self.verification is None:
@@ -112,22 +121,24 @@ class MirrorTarget:
             fence = "none" if self._state_file.get("fence") else options.fence
             facts = ClusterFacts(replication.source)
             blockers = find_blockers(Context(step=switch, source=facts, fence=fence))
-            return Inspection(blockers, self._compare_settings(switch, facts))
+            return Inspection(blockers, self._compare_settings(switch, facts, options))
         reverse = replication.reverse
         if switch == "rollback" and state is State.REVERSING and reverse is not None and not reverse.stall_reason:
             unanswered = review_unanswered_writes(reverse.destination, self._lock.raise_if_shutting_down)
             settle(reverse, self._lock.raise_if_shutting_down)
             review = review_switch(reverse.destination, may_compact=True)
             warnings = [*review.notices(options.accept_renumbering), *_check_tokens(replication)]
-            warnings += self._compare_settings(switch, ClusterFacts(replication.source))
+            warnings += self._compare_settings(switch, ClusterFacts(replication.source), options)
             return Inspection(
                 unanswered.blockers(options.accept_unanswered_writes) + review.blockers(options.accept_renumbering),
                 unanswered.notices(options.accept_unanswered_writes) + warnings,
             )
         return Inspection([], [])
 
-    def _compare_settings(self, switch: Direction, source: ClusterFacts) -> list[str]:
-        findings = run_checks(Context(step=switch, source=source, settings=self.settings), checks=SETTINGS_CHECKS)
+    def _compare_settings(self, switch: Direction, source: ClusterFacts, options: CutoverOptions) -> list[str]:
+        listen_urls = () if options.proxy else self._listen_urls  # The switch asks each proxy to reach the mirror.
+        context = Context(step=switch, source=source, settings=self.settings, listen_urls=listen_urls)
+        findings = run_checks(context, checks=(*SETTINGS_CHECKS, REACHABILITY))
         return [capitalize_first(each.text) for each in findings if each.level == WARNING]
 
     def switch_parts(self, options: CutoverOptions) -> tuple[Side, Side, Stream]:

@@ -107,6 +107,7 @@ class StartupChecks:
             settings={**added_settings(options.settings, self._state_file), **options.settings},
             value_cache_bytes=options.value_cache_bytes,
             proxy=saved_proxy(options.proxy),
+            listen_urls=options.listen_urls,
             tls=options.tls,
             new_version=options.new_version,
         )

@@ -22,6 +22,7 @@ from ...switch.options import CutoverOptions
 from ...switch.sides import Side, renew_expiring
 from ...switch.streams import EngineStream, Stream
 from ...switch.voters import Voter
+from .member_identity import member_record
 from .replication_direction import Replication
 
 HASH_SECONDS = 0.25
@@ -196,7 +197,7 @@ class ToMember(Stream):
         if not self._source.is_kine:
             leases = sorted(self._expiries, key=self._expiries.__getitem__)
             record |= {"reverse_at": last, "lockstep": True, "destination": {"written": last, "leases": leases}}
-            record["lockstep_end"] = None
+            record |= {"lockstep_end": None, "member": member_record(self._member)}
         return State.REVERSING, record
 
     def reverse(self) -> None:

@@ -21,13 +21,12 @@ from ...engine.new_target import has_only_sent_writes
 from ...engine.remote_origin import RemoteOrigin
 from ...errors import MigrateError
 from ...fencing.fence_removal import ActiveFence
+from ...state.changed_clusters import Role, next_step
 from ...state.operation_mutex import OperationLock
 from ...state.state_file import StateFile, TargetStateFile
 from ...state.states import PRIMARY_STATES
-from ...switch.health import Outage, find_problems
+from ...switch.health import Outage, find_problems, is_unavailable
 from .options import MoveOptions
-
-ADVICE = "Check the URLs in --from and --to. To move other clusters, choose another --data-dir"
 
 
 @dataclass
@@ -46,6 +45,11 @@ class LinkedCluster:
         except (grpc.RpcError, MigrateError) as error:
             is_unsupported = isinstance(error, grpc.RpcError) and is_unimplemented(error)
             self.problems = [] if is_unsupported else [Outage(f"does not respond: {describe_error(error)}")]
+
+    def update_mismatch(self) -> None:
+        """Check whether the cluster has changed, unless the last poll has found it unavailable."""
+        if isinstance(self.client.identity, ClusterIdentity) and not is_unavailable(self.problems):
+            self.client.identity.update_mismatch()
 
 
 class Link:
@@ -73,7 +77,9 @@ class Link:
     def identify(self, side: LinkedCluster) -> ClusterIdentity:
         """From now on, verify that requests to this side reach the cluster that the state file describes."""
         name = "cluster" if side is self.source else "target"
-        return ClusterIdentity(side.client, self.state_file, name, partial(self._recognize, side), lambda: ADVICE)
+        role: Role = "source" if side is self.source else "target"
+        advice = partial(next_step, self.state_file, role)
+        return ClusterIdentity(side.client, self.state_file, name, partial(self._recognize, side), advice)
 
     def check_standby_endpoints(self) -> None:
         """Raise WrongCluster if one of the URLs to which the clients will switch belongs to another cluster."""

@@ -16,6 +16,7 @@ from ...engine.revision_floor import PADDING_KEY
 from ...engine.silent_members import describe_silent_members, poll_silent_members
 from ...errors import MigrateError
 from ...formatting import capitalize_first
+from ...state.changed_clusters import mismatch
 from ...state.state_file import StateFile
 from ...state.states import PRIMARY_STATES, State
 from ...switch.lost_source import source_condition
@@ -71,6 +72,8 @@ def _state_condition(state_file: StateFile, link: Link | None) -> Precondition:
         return Precondition(False, f"the target is already the primary (the state is '{state.value}')")
     if state not in (State.FOLLOWING, State.CUTTING_OVER):
         return Precondition(False, f"the target has no complete copy of the source (the state is '{state.value}')")
+    if reason := mismatch(state_file, "target"):
+        return Precondition(False, f"the target no longer has the copy of the source: {reason}")
     if link is None and state_file.get("target_fence"):
         advice = "Start the move again, even without the source, and then repeat this command"
         return Precondition(False, f"only the running move can remove the fence of the target. {advice}")

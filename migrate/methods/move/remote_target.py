@@ -14,6 +14,7 @@ from ...formatting import capitalize_first
 from ...preflight.facts import ClusterFacts
 from ...preflight.results import BLOCKER, WARNING
 from ...preflight.table import run_checks
+from ...state.changed_clusters import mismatch
 from ...state.operation_mutex import SHUTDOWN_TIMEOUT_SECONDS
 from ...state.states import State
 from ...switch.health import is_unavailable
@@ -56,6 +57,10 @@ class RemoteTarget:
             with suppress(*EXPECTED_ERRORS):  # Replication reports the same failures.
                 member = source.client.for_endpoint(source.client.endpoint)
                 self._lock_conflict = source.fence.migration_lock.describe_conflict(member.range)
+
+    def check_clusters(self) -> None:
+        self._link.source.update_mismatch()
+        self._link.target.update_mismatch()
 
     def readings(self) -> Readings | None:
         link, last = self._link, self._verification.last()
@@ -126,7 +131,9 @@ class RemoteTarget:
     def end_replication(self) -> None:
         link = self._link
         link.target.poll_health()
-        is_lost = is_unavailable(link.target.problems)  # That must not keep the old cluster fenced.
+        link.target.update_mismatch()
+        # A lost target must not keep the old cluster fenced.
+        is_lost = is_unavailable(link.target.problems) or mismatch(link.state_file, "target")
         if is_lost:
             link.target.client.retry_timeout = SHUTDOWN_TIMEOUT_SECONDS
         if link.engine is not None:

@@ -8,6 +8,7 @@ from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any
 
+from pyetcd.remote_cluster.errors import WrongCluster
 from pyetcd.remote_cluster.recent_errors import EXPECTED_ERRORS, describe_error
 
 from ...background_task_names import UNFENCE
@@ -21,8 +22,9 @@ from ...preflight.flag_table import as_flags, format_flags
 from ...preflight.results import BLOCKER, OK, WARNING
 from ...preflight.table import run_checks
 from ...preflight.target_settings import JWT_KEY
+from ...state.changed_clusters import starts_despite_change
 from ...state.states import State
-from .link import Link
+from .link import Link, LinkedCluster
 from .member_scripts import JWT_FILE, write_scripts
 from .options import SnapshotReader
 from .plan import connected_facts, move_context, not_kept
@@ -72,10 +74,19 @@ class Startup:
     def _resume(self) -> None:
         link = self._link
         link.open_origin()
+        refused: list[LinkedCluster] = []
         for side in (link.primary, link.standby):
-            link.identify(side).check_endpoints()
+            try:
+                link.identify(side).check_endpoints()
+            except WrongCluster as problem:
+                if refused or not starts_despite_change(self._state_file):
+                    raise
+                link.errors.record(f"checking the {side.name}", problem)
+                refused.append(side)
             link.errors.attempt(UNFENCE, side.fence.remove_unless_needed)
-        self._state_file.save(source=list(link.options.endpoints), move_to=list(link.options.client_urls))
+        for side, urls in ((link.source, link.options.endpoints), (link.target, link.options.client_urls)):
+            if side not in refused:  # A mistyped URL must not replace the saved one.
+                side.fence.state_file.save(source=list(urls))
         if self._state_file.state is State.CUTTING_OVER:
             self._state_file.enter_state(State.FOLLOWING)
         link.replicate(is_resumed=True)

@@ -21,6 +21,7 @@ from ....background_task_names import SAVE_STATE
 from ....errors import MigrateError
 from ....mirror_interface import DataDirBuilder
 from ....source.membership import save_membership
+from ....state.changed_clusters import starts_despite_change
 from ....state.options import MigrationOptions
 from ....state.state_file import StateFile
 from ....state.states import PRIMARY_STATES, State, StateRecord
@@ -60,7 +61,7 @@ class DataDirPreparer:
         """Build the data directory, or finish an interrupted build.
 
         Raises:
-            WrongCluster: If an endpoint belongs to a cluster other than the source.
+            WrongCluster: If an endpoint belongs to a cluster other than the source, and the member is not the primary.
             MigrateError: If the migration is already complete, the directory has the data of a regular member, or the
                 initial copy fails.
         """
@@ -154,8 +155,8 @@ class DataDirPreparer:
     def _verify_source(self) -> None:
         """Check that the endpoints still belong to the source cluster named in the state file.
 
-        A failed check normally raises WrongCluster. In two cases, the migration instead starts over and copies the data
-        from whichever cluster now responds:
+        A failed check raises WrongCluster, unless the member is the primary. In two cases, the migration instead starts
+        over with whichever cluster now responds:
 
         - ``--overwrite`` is set.
         - The cluster cannot be identified, and the initial copy has not finished yet.
@@ -164,9 +165,12 @@ class DataDirPreparer:
         try:
             self.identity.check_endpoints(strict=self.options.overwrite or first_copy)
         except WrongCluster as problem:
-            if not (self.options.overwrite or (first_copy and isinstance(problem, UnverifiedCluster))):
+            if self.options.overwrite or (first_copy and isinstance(problem, UnverifiedCluster)):
+                self.switch_source(problem)
+            elif starts_despite_change(self.state_file):
+                self.errors.record("checking the source", problem)
+            else:
                 raise
-            self.switch_source(problem)
         else:
             self.recognized_endpoints = list(filter(self.identity.is_verified, self.source.endpoints))
 
