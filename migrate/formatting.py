@@ -100,4 +100,4 @@ def abridge_warning(warning: str) -> str:
 
 def format_changed_cluster(change: Mapping[str, str]) -> str:
     """Format an entry of the status field ``changed_clusters``."""
-    return f"the {change['cluster']} was wiped, restored or replaced: {change['reason']}. {change['next_step']}"
+    return "the {cluster} seems to have been wiped, restored or replaced: {reason}. {next_step}".format_map(change)

@@ -91,7 +91,9 @@ def next_step(state_file: StateFile, role: Role) -> str:
         )
     steps = [check]
     if state in (State.FOLLOWING, State.CUTTING_OVER) or (is_mirror and _has_member(state_file)):
-        steps.append(f"If it is lost, make {target} the primary with 'pyetcd migrate cutover --force'")
+        # The promotion cannot rule out that an unverified cluster is the source.
+        force = "--force --assume-source-lost" if state_file.get("cluster", {}).get("unverified") else "--force"
+        steps.append(f"If it is lost, make {target} the primary with 'pyetcd migrate cutover {force}'")
     copy = "restart the migration and pass --overwrite, which discards the mirror's data" if is_mirror else NEW_MOVE
     return ". ".join([*steps, f"To copy the cluster that is now at --from instead, {copy}"])
 

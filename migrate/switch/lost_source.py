@@ -183,10 +183,7 @@ def _contradicts(state_file: StateFile, url: str, access: AccessSettings | None 
     with suppress(grpc.RpcError, MigrateError, OSError), closing(ClusterClient([url], access)) as client:
         client.is_kine = bool(state_file.get("is_kine"))
         identity = ClusterIdentity(client, state_file, "cluster", lambda _: None, str)
-        try:
-            identity.check_connection(client.for_endpoint(client.endpoint))
-        except WrongCluster:
-            return True
+        return identity.is_contradicted_by(client.for_endpoint(client.endpoint))
     return False
 
 

@@ -3,7 +3,7 @@
 The cluster ID is not enough for this purpose. etcd derives the ID from the startup flags, so unrelated clusters can
 have the same ID. This module therefore also keeps a fingerprint of the cluster's history. The fingerprint consists of a
 few facts such as "the key /a was modified at revision 12". A cluster that contradicts one of these facts is a different
-cluster. So is a cluster that was restored from a snapshot, unless its history proves that it has lost nothing.
+cluster. So is a cluster whose Raft log shows that it was restored from a snapshot.
 
 The caller may have a copy of the cluster's data with the same revision numbers. In that case, this module also checks
 that the cluster and the copy have the same history, by comparing their hashes.
@@ -39,7 +39,6 @@ from .cluster_fingerprint import (
     read_log_position,
     read_mod_revision,
 )
-from .compaction import is_revision_compacted
 from .endpoint_check import READS
 from .errors import ClusterError, ClusterUnavailable, MemberExited, UnverifiedCluster, WrongCluster
 from .member_discovery import MemberDiscovery
@@ -73,8 +72,8 @@ class ClusterIdentity:
         operation: What error messages call the running operation, such as "this migration".
 
     Attributes:
-        mismatch: Why the cluster counts as changed, or "". A cluster has changed if a given endpoint leads to another
-            cluster, and no endpoint leads to the expected one. The saved record has the same text.
+        mismatch: Why the cluster counts as changed, or None. A cluster has changed if a given endpoint leads to another
+            cluster, and no endpoint leads to the expected one. The saved record has its message.
     """
 
     def __init__(
@@ -106,7 +105,10 @@ class ClusterIdentity:
         # Earlier versions saved these entries here, and migrate/engine/destination.py still needs them.
         self._earlier_entries = {name: record[name] for name in ("written", "strays") if name in record}
         self._log_position = LogPosition(*record["log"]) if "log" in record else None
-        self.mismatch = self._refusal = ""
+        deleted = record.get("deleted")  # the key and the revision of the last deletion
+        self._deletion = (bytes.fromhex(deleted[0]), deleted[1]) if deleted else None
+        self.mismatch: WrongCluster | None = None
+        self._refusal: WrongCluster | None = None
         self._failed: set[str] = set()  # the endpoints that have failed their check since any endpoint last passed it
         self.fingerprint = ClusterFingerprint(
             {bytes.fromhex(key): revision for key, revision in record.get("changes", ())}
@@ -175,6 +177,8 @@ class ClusterIdentity:
                 self.fingerprint.add(
                     put.key or operation.request_delete_range.key, revision if put.key else 0, put.lease
                 )
+                if operation.request_delete_range.key:
+                    self._deletion = operation.request_delete_range.key, revision
             self.revision = revision
         if was_empty and self.fingerprint:  # The saved record recognizes only a cluster without keys.
             with suppress(OSError):  # The periodic save reports this error.
@@ -185,6 +189,8 @@ class ClusterIdentity:
             deleted = event.type == DELETE
             self.fingerprint.add(event.kv.key, 0 if deleted else event.kv.mod_revision, event.kv.lease)
             self.revision = max(self.revision, event.kv.mod_revision)
+            if deleted:
+                self._deletion = event.kv.key, event.kv.mod_revision
 
     def record_changes(self, changes: ModRevisions) -> None:
         with self._lock:
@@ -265,6 +271,16 @@ class ClusterIdentity:
                 self._has_known_change(cluster, cluster.endpoint, header)  # This raises the error for a contradiction.
             self._require_not_restored(cluster, header)
 
+    def is_contradicted_by(self, cluster: ClusterClient) -> bool:
+        """Return whether ``cluster`` is provably another cluster. Unlike ``verify``, this method saves nothing."""
+        try:
+            header = self._header(cluster, cluster.endpoint)
+            self._has_known_change(cluster, cluster.endpoint, header)
+            self._require_not_restored(cluster, header)
+        except WrongCluster:
+            return True
+        return False
+
     def update_mismatch(self) -> None:
         """Check the cluster now, instead of relying on the last request."""
         with suppress(grpc.RpcError, ClusterError):
@@ -316,24 +332,18 @@ class ClusterIdentity:
             with self._lock:
                 self._failed.add(endpoint)
                 if isinstance(error, WrongCluster):
-                    self._refusal = str(error)
+                    self._refusal = error
                 if self._failed.issuperset(self.client.endpoints) and not self._verified:
                     self.mismatch = self._refusal
-            if self.mismatch and "mismatch" not in self.state_file.get(self.name, {}):
+            saved, is_unverified = self.state_file.get(self.name, {}), isinstance(self.mismatch, UnverifiedCluster)
+            if self.mismatch and ("mismatch" not in saved or saved.get("unverified", False) != is_unverified):
                 with suppress(OSError):  # The next failure tries again.
                     self.state_file.save(**self.as_dict())
             raise
 
     def _verify(self, endpoint: str) -> None:
-        cluster, before = self.client.for_endpoint(endpoint), self.revision
+        cluster = self.client.for_endpoint(endpoint)
         header = self._header(cluster, endpoint)
-        if header.revision < before:
-            raise self._wrong_cluster(
-                endpoint,
-                header,
-                f"the server at this endpoint is at revision {header.revision}, but the expected cluster had already "
-                f"reached revision {before}",
-            )
         with self._verify_lock:  # Read keys from one member at a time, in case a read crashes the member.
             self._verify_history(cluster, endpoint, header)
 
@@ -350,14 +360,15 @@ class ClusterIdentity:
         with suppress(MemberExited):
             self._update_fingerprint(cluster, self._require_not_restored(cluster, header))
         with self._lock:
-            self.mismatch = self._refusal = ""
+            self.mismatch = self._refusal = None
             self._failed.clear()
         with suppress(OSError):  # the previously saved record also identifies this cluster
             self.state_file.save(**self.as_dict())
         self._verified.add(endpoint)
 
     def _header(self, cluster: ClusterClient, endpoint: str) -> rpc.ResponseHeader:
-        """Return a response header from ``endpoint``. Raises WrongCluster if its cluster ID is not the expected ID."""
+        """Return a response header from ``endpoint``. Raises WrongCluster for another ID or a lower revision."""
+        before = self.revision
         try:
             header = cluster.range(rpc.RangeRequest(key=b"\0", count_only=True)).header
         except grpc.RpcError:
@@ -368,6 +379,13 @@ class ClusterIdentity:
             header = found
         if self.cluster_id is not None and header.cluster_id != self.cluster_id:
             raise self._wrong_cluster(endpoint, header, "the cluster IDs differ")
+        if header.revision < before:
+            raise self._wrong_cluster(
+                endpoint,
+                header,
+                f"the server at this endpoint is at revision {header.revision}, but the expected cluster had already "
+                f"reached revision {before}",
+            )
         return header
 
     def _has_known_change(self, cluster: ClusterClient, endpoint: str, header: rpc.ResponseHeader) -> bool:
@@ -399,22 +417,26 @@ class ClusterIdentity:
                     "cluster, but not at this endpoint",
                 )
             recognized = recognized or found is True
+        self._require_no_deleted_key(cluster, header)
         return recognized
+
+    def _require_no_deleted_key(self, cluster: ClusterClient, header: rpc.ResponseHeader) -> None:
+        """Raise WrongCluster if the last deletion is undone. Unlike a put, that shows even after a compaction."""
+        if (deletion := self._deletion) is None:
+            return
+        key, revision = deletion
+        with suppress(MemberExited):
+            if 0 < read_mod_revision(cluster, key) < revision:
+                text = key.decode("utf-8", "backslashreplace")
+                reason = f"it still has the key {text}, which the expected cluster deleted at revision {revision}"
+                raise self._wrong_cluster(cluster.endpoint, header, reason)
 
     def _require_not_restored(self, cluster: ClusterClient, header: rpc.ResponseHeader) -> LogPosition | None:
         """Return the cluster's position in its Raft log. Raises WrongCluster if that position reveals a restore."""
         known, found = self._log_position, read_log_position(cluster)
-        if self._is_restored(cluster, known, found):
-            raise self._wrong_cluster(cluster.endpoint, header, "that cluster was restored from a snapshot")
+        if known and found and known.is_restored_at(found):
+            raise self._wrong_cluster(cluster.endpoint, header, "it was restored from a snapshot")
         return found
-
-    def _is_restored(self, cluster: ClusterClient, known: LogPosition | None, found: LogPosition | None) -> bool:
-        """A cluster that was restored without a bump and has the last known write continues the same history."""
-        if not (known and found and known.is_restored_at(found)):
-            return False
-        last = self.revision
-        writes = (has_change(cluster, key, revision) for key, revision in self._latest_first() if revision == last)
-        return is_revision_compacted(cluster, last) or not any(writes)
 
     def _is_empty(self, cluster: ClusterClient) -> bool:
         """Return True if ``cluster`` has no keys and no identifying data is saved for the expected cluster.
@@ -454,7 +476,7 @@ class ClusterIdentity:
         Raises ClusterUnavailable if the client ``cluster`` is now connected to a different cluster.
         """
         known, found = self._log_position, read_log_position(cluster)
-        if self._is_restored(cluster, known, found):
+        if known and found and known.is_restored_at(found):
             self.mark_unverified()
             raise ClusterUnavailable(f"{cluster.endpoint} now belongs to a different cluster than before")
         self._update_fingerprint(cluster, found)
@@ -506,7 +528,9 @@ class ClusterIdentity:
             if self._log_position:
                 known["log"] = list(self._log_position)
             if self.mismatch:
-                known["mismatch"] = self.mismatch
+                known |= {"mismatch": str(self.mismatch), "unverified": isinstance(self.mismatch, UnverifiedCluster)}
+            if self._deletion:
+                known["deleted"] = [self._deletion[0].hex(), self._deletion[1]]
             if self.client.discovered:
                 known["members"] = list(self.client.discovered.values())
             return {self.name: {**known, **self._earlier_entries}}

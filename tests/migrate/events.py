@@ -67,13 +67,16 @@ def unreachable_address(life: MigrationLifecycle, bystanders: Bystanders) -> Non
 def _mistyped(life: MigrationLifecycle, address: str) -> None:
     """Check that a restart with a wrong address fails with a clear error, and then restart with the right address.
 
-    A completed migration reports that it is complete instead.
+    A completed migration reports that it is complete instead. A primary logs the error, and keeps running.
     """
     life.mirror.kill()
     mistyped = life.command(address)
     log_start = mistyped.launch()
     try:
-        assert until(lambda: has_exited(mistyped)), "the migration kept running with the address of another cluster"
+        if life.state == "reversing":
+            assert until(lambda: {"changed_clusters", "reverse"} <= life.status().keys())
+        else:
+            assert until(lambda: has_exited(mistyped)), "the migration kept running with the address of another cluster"
         text = mistyped.log.read_bytes()[log_start:].decode()
         assert life.state == "done" or (address in text and WRONG_CLUSTER_ERROR.search(text)), text[-1000:]
     finally:

@@ -13,6 +13,7 @@ from pyetcd.migrate.switch.saved_proxy import with_saved_proxy
 from pyetcd.migrate.ui.reports import format_status
 
 from pyetcd.pb.kv_pb2 import KeyValue
+from pyetcd.remote_cluster.cluster_identity import ClusterIdentity
 from pyetcd.server.datadir.membership_repair import lost_voters, read_former_members
 from pyetcd.server.datadir.origin import UNCONFIRMED, DirectoryOrigin, import_status, read_origin
 from tests.upgrades.record import RECORDED
@@ -59,3 +60,12 @@ def test_recorded_mirror_keeps_its_adopted_settings_and_an_earlier_mirror_has_no
 def test_recorded_proxy_of_the_start_is_used_by_the_first_switch():
     options = with_saved_proxy(CutoverOptions(), StateFile(SAMPLE.with_name("start-proxy")).get("proxy"))
     assert (options.proxy, options.proxy_hosts) == ("/var/lib/etcd-proxy", "node1,node2")
+
+
+def test_recorded_identity_keeps_its_log_position_and_its_verdict():
+    sample = SAMPLE.with_name("changed-cluster")
+    (change,) = recorded_status(sample)["changed_clusters"]
+    assert change["cluster"] == "source" and "cutover --force" in change["next_step"]
+    assert ClusterIdentity(Mock(discovered={}), StateFile(sample), "cluster", Mock(), str).as_dict()["cluster"][
+        "log"
+    ] == [32, 40]

@@ -89,7 +89,7 @@ def restart(scene):
 
     def has_decided():
         status = scene.status()
-        return not scene.is_running or ("changed_clusters" in status and "leases" in status)
+        return not scene.is_running or ("changed_clusters" in status and status.keys() & {"leases", "waiting_for"})
 
     assert until(has_decided), scene.log()
     assert scene.is_running or scene.process.process.returncode == 1, scene.log()
@@ -125,12 +125,16 @@ def test_changed_cluster_is_left_alone_and_the_advice_recovers_the_other(method,
             if scene.is_running:
                 scene.stop()
         assert "running: False" in scene.run("status")
+        if (method, state, how) == ("mirror", "copying", "foreign"):  # A mirror without data has nothing to lose.
+            scene.process.start()
+            assert scene.keys(scene.target) == keys and capture_contents(scene.client(changed)) == left
+            return
         restart(scene)
         assert scene.is_running or state != "reversing", scene.log()
         if state == "reversing" and role == "source":
             scene.put(b"/after the restart")
         command = first_command(wait_for_verdict(scene, role))
-        assert command == ADVICE[method, state, role]
+        assert command.removesuffix(" --assume-source-lost" * (how == "foreign")) == ADVICE[method, state, role]
         has_survivor = state != "copying"
         assert (
             not has_survivor

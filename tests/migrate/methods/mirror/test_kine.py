@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import shlex
 import subprocess
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import nullcontext
 from pathlib import Path
 
@@ -15,6 +17,7 @@ from pyetcd.launch.kube_apiserver import KubeAPIServer
 from pyetcd.launch.program import Program
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.backup.programs import from_conda
+from tests.doc_pages import blocks
 from tests.migrate.migration_process import Mirror, run_subcommand
 from tests.migrate.postgresql import postgresql
 from tests.migrate.workload import KV, Client, until
@@ -69,7 +72,10 @@ def versions(api: Api) -> dict[str, tuple[str, str]]:
 
 @pytest.mark.parametrize("kine", ["sqlite", further("postgresql")], indirect=True)
 def test_api_server_keeps_its_resource_versions_after_a_cutover_from_kine(kine: Kine, tmp_path: Path) -> None:
-    command, flags = [str(from_conda("kube-apiserver"))], ["--etcd-compaction-interval=5s"]
+    command, flags = (
+        [str(from_conda("kube-apiserver"))],
+        ["--etcd-compaction-interval=5s", "--shutdown-delay-duration=2s"],
+    )
     mirror = Mirror([kine.endpoint], tmp_path / "mirror")
     with KubeAPIServer(f"http://{kine.endpoint}", command, tmp_path / "kubernetes", flags) as server:
         api = Api(server.port, server.token, str(server.certificate))
@@ -87,8 +93,11 @@ def test_api_server_keeps_its_resource_versions_after_a_cutover_from_kine(kine: 
             assert "Stop the Kubernetes API server" in run_subcommand("cutover", mirror.data_dir, check=False)["stderr"]
             before = versions(api)
             api.disconnect()
-            server.kill()
-            revision = run_subcommand("cutover", mirror.data_dir)["revision"]
+            (command,) = blocks("guides/migration/kine.md", "sh", "Differences from a move")
+            options = shlex.split(command.replace("\\\n", "").replace("$PID", str(server.process.pid)))[3:]
+            with ThreadPoolExecutor() as pool:
+                pool.submit(server.process.wait, 120)  # The command would wait for a zombie.
+                revision = run_subcommand("cutover", mirror.data_dir, *options)["revision"]
             kine.kill()
             server.etcd_url = f"http://{mirror.endpoint}"
             server.start()
@@ -140,6 +149,28 @@ def test_cutover_from_kine_succeeds_after_the_migration_process_was_killed_and_r
         assert client.time_to_live(3660).TTL > 3000 and client.put(b"new", b"1") == revision + 1
     finally:
         mirror.kill()
+
+
+@pytest.mark.parametrize("kine", ["sqlite", further("postgresql")], indirect=True)
+def test_cutover_fails_and_names_the_keys_if_clients_write_to_kine_after_the_fence_command(kine, tmp_path):
+    """The route command runs after the commit, and holds the cutover until the late writes are acknowledged."""
+    routed, written = tmp_path / "routed", tmp_path / "written"
+    route = f"--route-command=touch {routed}; until [ -e {written} ]; do sleep 0.05; done"
+    with Mirror([kine.endpoint], tmp_path / "mirror") as mirror, ThreadPoolExecutor() as pool:
+        create(kine.endpoint, b"/expires", lease=8)
+        revision = create(kine.endpoint, b"/deleted")
+        assert until(lambda: mirror.has(revision)) and run_subcommand("verify", mirror.data_dir)["passed"]
+        options = "--fence=command", "--fence-command=true", route
+        cutover = pool.submit(run_subcommand, "cutover", mirror.data_dir, *options, check=False)
+        assert until(routed.exists) and Client(mirror.endpoint).put(b"/open", b"1")
+        create(kine.endpoint, b"/created")
+        unchanged = rpc.Compare(target=rpc.Compare.MOD, key=b"/deleted", mod_revision=revision)
+        request = rpc.TxnRequest(compare=[unchanged])
+        request.success.add().request_delete_range.key = request.failure.add().request_range.key = b"/deleted"
+        assert Client(kine.endpoint).call(KV + "Txn", request, rpc.TxnResponse).succeeded
+        written.touch()
+        assert cutover.result()["exit_status"] == 1 and "2 keys: /created, /deleted." in cutover.result()["stderr"]
+        assert mirror.status()["cutover"]["late_keys"] == ["/created", "/deleted"]
 
 
 def test_migration_target_accepts_writes_before_and_after_the_cutover_from_kine(kine: Kine, tmp_path: Path) -> None:
