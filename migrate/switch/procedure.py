@@ -198,7 +198,7 @@ class Switch:
             self.report["hold_ms"] = self.pause.milliseconds
 
     def check_late_writes(self) -> None:
-        keys, problem = self.old.find_late_writes(self.stream.position())
+        keys, problem = self.old.find_late_writes(self.report["revision"])
         if problem:
             warning = f"Writes that {self.old.name} accepted after the cutover may have gone unnoticed: {problem}"
             self.report.setdefault("warnings", []).append(warning)

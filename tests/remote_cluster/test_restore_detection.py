@@ -3,7 +3,6 @@
 from contextlib import closing
 
 import pytest
-from pyetcd.migrate.state.state_file import StateFile
 
 from pyetcd.pb.kv_pb2 import Event, KeyValue
 from pyetcd.remote_cluster.client import ClusterClient
@@ -16,6 +15,10 @@ from tests.servers import Server, command_under_test, etcdctl
 from tests.upstream_tools import require_tool
 
 BUMP = "--bump-revision=1000", "--mark-compacted"
+
+
+class MemoryStore(dict):
+    save = dict.update
 
 
 @pytest.mark.parametrize(
@@ -36,9 +39,9 @@ def server(request, tmp_path):
 
 
 @pytest.fixture
-def identity(server, tmp_path):
+def identity(server):
     with closing(ClusterClient([server.endpoint])) as client:
-        found = ClusterIdentity(client, StateFile(tmp_path), "cluster", lambda _: None, lambda: "Advice")
+        found = ClusterIdentity(client, MemoryStore(), "cluster", lambda _: None, lambda: "Advice")
         found.adopt_or_verify()
         yield found
 
@@ -74,10 +77,10 @@ def test_restore_that_only_undoes_a_deletion_is_refused_without_a_log_position(s
 
 
 @pytest.mark.all
-def test_restore_with_a_bump_is_refused_and_never_becomes_the_known_cluster(server, identity, tmp_path):
+def test_restore_with_a_bump_is_refused_and_never_becomes_the_known_cluster(server, identity):
     restore(server, *BUMP)
     with pytest.raises(ClusterUnavailable):
         identity.refresh()
     with pytest.raises(WrongCluster, match=r"restored from a snapshot.*Advice$"):
         identity.verify(server.endpoint)
-    assert "restored from a snapshot" in StateFile(tmp_path).get("cluster")["mismatch"]
+    assert "restored from a snapshot" in identity.state_file.get("cluster")["mismatch"]
