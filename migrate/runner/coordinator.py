@@ -258,8 +258,9 @@ class CutoverCoordinator:
     def _require_clients_moved(self, request: dict[str, Any]) -> list[str]:
         self.target.poll_health()
         self.target.check_clusters()
-        if request.get("unfence") and mismatch(self._state_file, "target"):
-            return [f"{self.target.name.capitalize()} was wiped, restored or replaced. Point the clients at the source"]
+        if mismatch(self._state_file, "target"):  # The clients may have returned to the source already.
+            advice = "Point the clients at the source" if request.get("unfence") else "Keep the source"
+            return [f"{self.target.name.capitalize()} was wiped, restored or replaced. {advice}"]
         if request.get("unfence") and (readings := self.target.readings()) and is_unavailable(readings.target_problems):
             return ["The target is unavailable. If it is lost, point the clients at the source"]
         found = Inspection([], [])
