@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import Literal, TypedDict
 
 from .state_file import StateFile
-from .states import State, StateKey
+from .states import PRIMARY_STATES, State, StateKey
 
 Role = Literal["source", "target"]
 NEW_MOVE = "run 'pyetcd migrate stop' if the move is running, and start a new move with another --data-dir"
@@ -81,10 +81,10 @@ def next_step(state_file: StateFile, role: Role) -> str:
     check = f"Check that {'--from' if role == 'source' else '--to'} has the URLs of the original {role}"
     target = "the mirror" if is_mirror else "the target"
     if role == "target":
-        if state is State.REVERSING:
+        if state in PRIMARY_STATES:
             return f"{check}. {REOPEN}"
         return f"{check}. If it is lost, the source is still the primary, so {NEW_MOVE}"
-    if state in (State.REVERSING, State.DONE):
+    if state in PRIMARY_STATES:
         return (
             f"{check}. If it is lost, {target} stays the primary, and a rollback is impossible. Complete the migration "
             "with 'pyetcd migrate stop --complete'"

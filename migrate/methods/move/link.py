@@ -10,6 +10,7 @@ from functools import partial
 import grpc
 from pyetcd.remote_cluster.client import ClusterClient, is_unimplemented
 from pyetcd.remote_cluster.cluster_identity import ClusterIdentity
+from pyetcd.remote_cluster.compaction import is_revision_compacted
 from pyetcd.remote_cluster.progress_meter import Progress
 from pyetcd.remote_cluster.recent_errors import ErrorTracker, describe_error
 
@@ -88,13 +89,25 @@ class Link:
         identity.check_endpoints()
 
     def _recognize(self, side: LinkedCluster, cluster: ClusterClient) -> bool | None:
-        """Recognize a cluster whose saved keys have all changed since then."""
+        """Recognize a cluster about which the saved keys say too little."""
         if side is self.standby:
             return has_only_sent_writes(self.state_file, cluster)
+        if side is self.target and self._has_lost_lock(cluster):
+            return False
         origin = self._origin
         with suppress(sqlite3.ProgrammingError):  # A switch has just closed the backlog.
             return origin.has_sent_backlog(cluster) if origin is not None and origin.cluster is side.client else None
         return None
+
+    def _has_lost_lock(self, target: ClusterClient) -> bool:
+        """Recognize a primary that was restored from the seed again, and has compacted the history that shows it.
+
+        Its Raft log then began at the same revision as before, but the lock of the cutover is missing.
+        """
+        if self.options.prefix or not self.state_file.get("claim"):
+            return False
+        is_overtaken = is_revision_compacted(target, self.state_file.get("position"))
+        return is_overtaken and not self.source.fence.migration_lock.is_held_at(target)
 
     @property
     def primary(self) -> LinkedCluster:

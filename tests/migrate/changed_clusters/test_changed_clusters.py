@@ -168,6 +168,21 @@ def follow_with_overwrite(scene, role, keys):
     assert until(lambda: "changed_clusters" not in scene.status())
 
 
+def test_primary_that_was_restored_from_the_seed_is_recognized_after_it_has_caught_up_and_compacted(tmp_path):
+    with Scene("move", tmp_path) as scene:
+        scene.start_source()
+        scene.reach("reversing")
+        scene.stop()
+        scene.restore(scene.target, scene.seed)
+        client = Client(scene.target.endpoint)
+        for number in range(50):  # The leases make the Raft index rise faster than the revision.
+            client.put(b"/new/%d" % number, b"2", client.grant(3600))
+        client.compact(client.revision())
+        restart(scene)
+        scene.run(*first_command(wait_for_verdict(scene, "target")).split())
+        assert scene.keys(scene.source) == scene.expected
+
+
 @pytest.mark.parametrize("how", [further(each) if each != "bumped" else each for each in CHANGES])
 def test_primary_mirror_whose_data_has_changed_leaves_the_source_alone(how, tmp_path):
     """The mirror runs in the migration's process, so its data can change only while the migration is stopped."""
