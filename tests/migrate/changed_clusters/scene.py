@@ -155,9 +155,9 @@ class Scene(ExitStack):
 
     def client(self, server):
         """Return a client that passes any fence of this migration."""
-        self.passwords |= {
-            file.read_text().strip() for file in self.data_dir.glob("migrate/**/old-cluster-root-password")
-        }
+        for folder in ("migrate", "migrate/target"):
+            with suppress(FileNotFoundError):
+                self.passwords.add((self.data_dir / folder / "old-cluster-root-password").read_text().strip())
         client = Client(server.endpoint)
         client.password = ""
         for password in self.passwords:

@@ -74,13 +74,12 @@ def change(scene, server, how, backup, at_backup):
 
 
 def wait_for_verdict(scene, role):
-    """Return the next step that the status prints."""
+    """Return the reason and the next step that the status prints."""
     assert until(lambda: "changed_clusters" in scene.status()), (scene.status(), scene.log())
-    (verdict,) = scene.status()["changed_clusters"]
     output = scene.run("status")
-    assert verdict["cluster"] == role and verdict["next_step"] in output
-    assert not (role == "source" and "old_cluster: fenced" in output)
-    return verdict["next_step"]
+    (verdict,) = re.findall(r"^changed_clusters: the (\w+) seems to have been (.*)", output, re.MULTILINE)
+    assert verdict[0] == role and not (role == "source" and "old_cluster: fenced" in output)
+    return verdict[1]
 
 
 def restart(scene):
