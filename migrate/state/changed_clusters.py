@@ -51,7 +51,7 @@ def changed_clusters(state_file: StateFile) -> list[ChangedCluster]:
     """Return the changed clusters of an unfinished migration."""
     if state_file.state is State.DONE:
         return []
-    if state_file.state is State.REVERSING and _is_mirror(state_file) and not _has_member(state_file):
+    if state_file.state is State.REVERSING and state_file.get("member") and not _has_member(state_file):
         reason = f"the mirror's data is missing from {state_file.data_dir}"
         return [ChangedCluster(cluster="target", reason=reason, next_step=REOPEN_MANUALLY)]
     roles: tuple[Role, ...] = ("source", "target")
