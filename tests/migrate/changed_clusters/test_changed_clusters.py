@@ -8,6 +8,7 @@ import random
 import re
 import shutil
 import subprocess
+from dataclasses import replace
 from itertools import product
 
 import pytest
@@ -73,6 +74,12 @@ def change(scene, server, how, backup, at_backup):
     return keys
 
 
+def is_as_left(scene, server, left):
+    """A snapshot of the old cluster can have the mirror's heartbeat lease, which has no keys and soon expires."""
+    now = capture_contents(scene.client(server))
+    return now.leases.keys() <= left.leases.keys() and replace(now, leases=left.leases) == left
+
+
 def wait_for_verdict(scene, role):
     """Return the reason and the next step that the status prints."""
     assert until(lambda: "changed_clusters" in scene.status()), (scene.status(), scene.log())
@@ -126,7 +133,7 @@ def test_changed_cluster_is_left_alone_and_the_advice_recovers_the_other(method,
         assert "running: False" in scene.run("status")
         if (method, state, how) == ("mirror", "copying", "foreign"):  # A mirror without data has nothing to lose.
             scene.process.start()
-            assert scene.keys(scene.target) == keys and capture_contents(scene.client(changed)) == left
+            assert scene.keys(scene.target) == keys and is_as_left(scene, changed, left)
             return
         restart(scene)
         assert scene.is_running or state != "reversing", scene.log()
@@ -142,7 +149,7 @@ def test_changed_cluster_is_left_alone_and_the_advice_recovers_the_other(method,
         )
 
         if command == "--overwrite":
-            assert scene.keys(changed) == keys and capture_contents(scene.client(changed)) == left
+            assert scene.keys(changed) == keys and is_as_left(scene, changed, left)
             follow_with_overwrite(scene, role, keys)
             return
         if command != "stop" or scene.is_running:
@@ -152,7 +159,7 @@ def test_changed_cluster_is_left_alone_and_the_advice_recovers_the_other(method,
         if has_survivor:
             assert scene.keys(survivor) == scene.expected
             assert Client(survivor.endpoint).put(b"/recovered", b"1")
-        assert scene.keys(changed) == keys and capture_contents(scene.client(changed)) == left
+        assert scene.keys(changed) == keys and is_as_left(scene, changed, left)
 
 
 def follow_with_overwrite(scene, role, keys):
