@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from pathlib import Path
 from reprlib import repr as short
@@ -12,10 +12,12 @@ from typing import Any, NamedTuple, Protocol
 import grpc
 
 from pyetcd.client.core.failures import ClientClosed
-from pyetcd.grpc_client.channel import KEEPALIVE, open_channel
+from pyetcd.grpc_client.channel import KEEPALIVE
 from pyetcd.grpc_client.credentials import channel_credentials
 from pyetcd.grpc_client.endpoints import parse_endpoints
-from pyetcd.grpc_client.unsupported_keys import unsupported_key_hint
+from pyetcd.grpc_client.reloading_channels import ReloadingChannel
+from pyetcd.grpc_client.reloading_files import ReloadingFiles
+from pyetcd.grpc_client.tls_failures import connection_hint
 
 from .core.transport import DEADLINE_EXCEEDED, UNAVAILABLE, UNKNOWN, CallFailed, NotSent, Target
 
@@ -35,6 +37,9 @@ REASON_PREFIX = re.compile(r"^.*(?:Failed to connect to remote host: |last error
 
 class Tls(NamedTuple):
     """TLS settings of a client. All files are in PEM format.
+
+    The client rereads the files before it reconnects, and keeps a working connection. While a file is missing or
+    invalid, or the key does not match the certificate, the client uses the last valid files that it has read.
 
     Attributes:
         ca: CA certificate that verifies the server's certificate. If None, the default trusted CAs are used.
@@ -87,25 +92,35 @@ class Places:
         found = parse_endpoints(validate_endpoints(endpoints), default_tls=tls is not None)
         self._endpoints = {each.target: each._replace(secure=each.secure or tls is not None) for each in found}
         self._tls = tls
-        if tls is not None:
+        # Any object with the methods of Tls is accepted.
+        ca, self._certificate, key = (getattr(tls, name, None) for name in ("ca", "certificate", "key"))
+        self._credentials = None if tls is None else ReloadingFiles((ca, self._certificate, key), tls.credentials)
+        if self._credentials is not None:
             with suppress(OSError):  # each connection rereads the files, so a missing file can appear later
-                tls.credentials()
+                self._credentials.current()
 
     @property
     def targets(self) -> list[str]:
         """The endpoints as gRPC target strings."""
         return list(self._endpoints)
 
-    def connect(self, target: str, library: Any = grpc) -> Any:
-        """Open a gRPC channel to ``target``.
+    def connect(
+        self, target: str, library: Any = grpc, retire: Callable[[Any], object] = lambda channel: None
+    ) -> ReloadingChannel:
+        """Open a channel to ``target``. See ReloadingChannel for the other arguments.
 
-        ``library`` is the module to use, either ``grpc`` or ``grpc.aio``.
-
-        Raises OSError if a TLS file cannot be read, and ValueError if a certificate or key is invalid.
+        If the TLS files have never been usable, raises OSError if one cannot be read, or ValueError for their contents.
         """
         tls = self._tls
         options = dict(OPTIONS + tls.options() if tls else OPTIONS)
-        return open_channel(self._endpoints[target], tls.credentials() if tls else None, options, library)
+        return ReloadingChannel(self._endpoints[target], self._credentials, options, library, retire)
+
+    def hint(self, target: str, text: str) -> str:
+        """Return sentences to append to ``text``, which is grpcio's error for a failed connection to ``target``."""
+        hint = connection_hint(text, self._endpoints[target].secure, self._certificate)
+        if hint and self._credentials is not None and (problem := self._credentials.problem):
+            hint += f". The client still uses its earlier TLS files, because the current ones are unusable: {problem}"
+        return hint
 
 
 class Status(Protocol):
@@ -115,7 +130,7 @@ class Status(Protocol):
     def details(self) -> str | None: ...
 
 
-def to_call_failed(status: Status, target: Target) -> CallFailed:
+def to_call_failed(status: Status, target: Target, places: Places) -> CallFailed:
     """Convert the status of a failed grpcio call to a CallFailed exception.
 
     After a connection failure or a client-side timeout, the exception's message names the endpoint and the problem.
@@ -125,7 +140,7 @@ def to_call_failed(status: Status, target: Target) -> CallFailed:
     if code == UNKNOWN and text.startswith(UNANSWERED):  # ``etcd grpc-proxy`` keeps the message, but not the code
         code = UNAVAILABLE
     if text.startswith(CONNECT_FAILURES):
-        reason = REASON_PREFIX.sub("", text) + unsupported_key_hint(text)
+        reason = REASON_PREFIX.sub("", text) + places.hint(target.endpoint, text)
         return NotSent(code, f"{target.endpoint} cannot be reached: {reason}")
     if code == DEADLINE_EXCEEDED and "context" not in text:
         return CallFailed(code, f"{target.endpoint} did not respond within {target.timeout or 0:.3g} s")

@@ -18,6 +18,7 @@ OPTIONS: Mapping[str, int | str] = {
     "grpc.initial_reconnect_backoff_ms": 100,
     "grpc.min_reconnect_backoff_ms": 5_000,  # despite its name, this is the connection timeout
     "grpc.max_reconnect_backoff_ms": 1_000,
+    "grpc.dns_min_time_between_resolutions_ms": 1_000,  # the default hides a server's new address for 30 s
 }
 KEEPALIVE: Mapping[str, int | str] = {
     "grpc.keepalive_time_ms": 10_000,  # the server rejects more than one ping per 5 s

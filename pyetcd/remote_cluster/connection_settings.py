@@ -8,15 +8,17 @@ from collections.abc import Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import lru_cache, partial
 from http.client import HTTPException
 
 from pyetcd.command_line.passwords import CredentialsError, read_password
 from pyetcd.command_line.redact_args import without_url_passwords
 from pyetcd.grpc_client.connection_diagnosis import diagnose
-from pyetcd.grpc_client.credentials import BadCertificate
+from pyetcd.grpc_client.credentials import BadCertificate, channel_credentials
 from pyetcd.grpc_client.endpoints import Endpoint, parse_endpoints
 from pyetcd.grpc_client.https import GetResponse, http_get, https_context
 from pyetcd.grpc_client.reloading_channels import ReloadingChannels
+from pyetcd.grpc_client.reloading_files import ReloadingFiles
 
 from .errors import ClusterError
 
@@ -63,18 +65,19 @@ class AccessSettings:
 
         Raises ClusterError if a required certificate or key is unusable, and OSError if its file cannot be read.
         """
+        files = self.ca, self.certificate, self.key
         try:
-            return ReloadingChannels(endpoints, self.ca, self.certificate, self.key)
+            return ReloadingChannels(endpoints, ReloadingFiles(files, partial(channel_credentials, *files)))
         except BadCertificate as problem:
             raise ClusterError(str(problem)) from None
 
     def tls_context(self) -> ssl.SSLContext:
-        """Return a TLS context with the current contents of the TLS files.
+        """Return a TLS context with the latest usable contents of the TLS files.
 
-        Raises ClusterError if a certificate or key is unusable, and OSError if its file cannot be read.
+        If the files have never been usable, raises ClusterError for their contents, or OSError if one cannot be read.
         """
         try:
-            return https_context(self.ca, self.certificate, self.key)
+            return _tls_contexts(self.ca, self.certificate, self.key).current()
         except BadCertificate as problem:
             raise ClusterError(str(problem)) from None
 
@@ -92,10 +95,15 @@ class AccessSettings:
 
     def _diagnose(self, endpoint: Endpoint) -> str:
         try:
-            context = self.tls_context() if endpoint.secure else None
-        except (ClusterError, OSError) as problem:
+            context = https_context(self.ca, self.certificate, self.key) if endpoint.secure else None
+        except (BadCertificate, OSError) as problem:
             return str(problem)
         return diagnose(endpoint, context, self.option_prefix, self.certificate)
+
+
+@lru_cache
+def _tls_contexts(*files: str) -> ReloadingFiles[ssl.SSLContext]:
+    return ReloadingFiles(files, partial(https_context, *files))
 
 
 def read_endpoints(endpoints: Sequence[str], default_tls: bool = False) -> list[Endpoint]:

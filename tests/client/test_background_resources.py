@@ -173,7 +173,7 @@ async def test_task_canceled_while_it_leaves_a_block_still_deletes_its_key(serve
 async def test_closed_async_client_frees_its_channel(server):
     async with server.async_client() as client:
         await client.get("a")
-        [channel] = map(weakref.ref, client._space.session.transport._channels.values())
+        channel = weakref.ref(client._transport._channel(server.endpoint))
     gc.collect()
     assert channel() is None
 

@@ -56,10 +56,10 @@ def test_connection_error_names_the_unsupported_key_and_its_owner(server, owner,
     ca, pair = f"{server.folder}/ca.crt", f"{server.folder}/{name if owner == 'client' else 'P-384'}.pem"
     with pytest.raises(ClusterUnavailable, match=f"the {owner}'s TLS certificate has the key type {name}"):
         connect_tool(server, ca, pair)
-    channel = Places(server.endpoint, Tls(ca, pair, pair)).connect(server.endpoint)
-    with channel, pytest.raises(grpc.RpcError) as raised:
+    places = Places(server.endpoint, Tls(ca, pair, pair))
+    with places.connect(server.endpoint).current() as channel, pytest.raises(grpc.RpcError) as raised:
         channel.unary_unary(STATUS)(b"", timeout=60)
-    message = to_call_failed(raised.value, Mock(endpoint=server.endpoint)).text
+    message = to_call_failed(raised.value, Mock(endpoint=server.endpoint), places).text
     assert f"The {owner}'s certificate" in message and "P-521 or Ed25519 key" in message
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import sys
 import time
 from collections.abc import AsyncIterator, Callable, Coroutine, Hashable
 from contextvars import ContextVar
@@ -17,8 +18,9 @@ import grpc.aio
 
 from pyetcd.client.channels import Places, client_closed_error, metadata, to_call_failed
 from pyetcd.client.core.failures import ClientClosed
-from pyetcd.client.core.transport import CANCELLED, UNAVAILABLE, CallFailed, Target, timeout_or_none
+from pyetcd.client.core.transport import CANCELLED, MAX_TIMEOUT, UNAVAILABLE, CallFailed, Target, timeout_or_none
 from pyetcd.client.core.watch_multiplexer import Subscription, WatchMultiplexer
+from pyetcd.grpc_client.reloading_channels import ReloadingChannel
 
 from .watch_pacing import HandoverTimer, WatchPacer
 
@@ -85,8 +87,10 @@ class PacedQueue(AsyncQueue):
 class AsyncStream:
     """A bidirectional stream. If a ``read`` is cancelled, grpcio cancels the entire stream."""
 
-    def __init__(self, method: Callable[..., _ResponseStream], target: Target, pacer: WatchPacer) -> None:
-        self._target, self._requests, self._pacer = target, AsyncQueue(), pacer
+    def __init__(
+        self, method: Callable[..., _ResponseStream], target: Target, pacer: WatchPacer, places: Places
+    ) -> None:
+        self._target, self._requests, self._pacer, self._places = target, AsyncQueue(), pacer, places
         self._responses = method(self._requests, timeout=timeout_or_none(target.timeout), metadata=metadata(target))
 
     def send(self, request: bytes) -> None:
@@ -103,7 +107,7 @@ class AsyncStream:
             # If a write meets the end of the stream, grpcio replaces the server's status with INTERNAL.
             if error.code() is grpc.StatusCode.INTERNAL:
                 raise CallFailed(UNAVAILABLE, f"{self._target.endpoint} closed the stream: {error.details()}") from None
-            raise to_call_failed(error, self._target) from None
+            raise to_call_failed(error, self._target, self._places) from None
         if not isinstance(response, bytes):
             raise CallFailed(UNAVAILABLE, f"{self._target.endpoint} closed the stream")
         self._pacer.received += 1
@@ -130,7 +134,7 @@ class AsyncTransport:
 
     def __init__(self, endpoint_set: Places) -> None:
         self._endpoint_set = endpoint_set
-        self._channels: dict[str, grpc.aio.Channel] = {}
+        self._channels: dict[str, ReloadingChannel] = {}
         self._tasks: set[asyncio.Task[Any]] = set()
         self._shared: dict[Hashable, asyncio.Task[Any]] = {}
         self._closed = False
@@ -139,18 +143,21 @@ class AsyncTransport:
         self._starts = asyncio.Semaphore(STARTS_PER_ITERATION)
 
     def _channel(self, endpoint: str) -> grpc.aio.Channel:
-        if self._closed:
+        if self._closed or sys.is_finalizing():  # grpcio's polling thread has stopped, so no call would ever end.
             raise client_closed_error()
         if endpoint not in self._channels:
-            self._channels[endpoint] = self._endpoint_set.connect(endpoint, grpc.aio)
-        return self._channels[endpoint]
+            self._channels[endpoint] = self._endpoint_set.connect(endpoint, grpc.aio, self._retire)
+        return self._channels[endpoint].current()
+
+    def _retire(self, channel: grpc.aio.Channel) -> None:
+        self.start(channel.close(grace=MAX_TIMEOUT))
 
     async def call(self, target: Target, path: str, request: bytes) -> bytes:
         method = self._channel(target.endpoint).unary_unary(path)
         try:
             response: bytes = await method(request, timeout=timeout_or_none(target.timeout), metadata=metadata(target))
         except grpc.RpcError as error:
-            raise to_call_failed(error, target) from None
+            raise to_call_failed(error, target, self._endpoint_set) from None
         except asyncio.CancelledError:
             if self._closed and not is_cancelled():
                 raise client_closed_error() from None
@@ -168,7 +175,7 @@ class AsyncTransport:
         return self._watches.subscribe(target, path, request)
 
     def open_duplex(self, target: Target, path: str) -> AsyncStream:
-        return AsyncStream(self._channel(target.endpoint).stream_stream(path), target, self._pacer)
+        return AsyncStream(self._channel(target.endpoint).stream_stream(path), target, self._pacer, self._endpoint_set)
 
     def new_queue(self) -> AsyncQueue:
         return PacedQueue(self._pacer)
@@ -223,7 +230,7 @@ class AsyncTransport:
         await asyncio.sleep(0)  # let every task start, so that its cleanup runs when it is cancelled
         for task in self._other_tasks():
             task.cancel()
-        for channel in list(self._channels.values()):
+        for channel in [channel for each in self._channels.values() for channel in each.detach()]:
             await channel.close()
         self._channels.clear()  # gRPC keeps its polling thread for as long as a channel object exists
         while tasks := self._other_tasks():  # The cleanup of a task can start another task.

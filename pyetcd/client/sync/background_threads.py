@@ -8,6 +8,7 @@ cancels the watches that were closed or garbage-collected.
 from __future__ import annotations
 
 import contextlib
+import sys
 import threading
 import time
 from collections.abc import Coroutine
@@ -30,11 +31,15 @@ class SyncTask:
         self.cancelled = threading.Event()
         self._work = work
         self._thread = threading.Thread(target=self._run, name="pyetcd.client", daemon=True)
-        self._thread.start()
+        if sys.is_finalizing():  # Python 3.11 would wait forever for the thread to start.
+            work.close()
+        else:
+            self._thread.start()
 
     def cancel(self) -> None:
         """Stop the task at its next call to ``pause``."""
-        self.cancelled.set()
+        if not sys.is_finalizing():  # The thread has stopped, and may hold the event's lock.
+            self.cancelled.set()
 
     def is_alive(self) -> bool:
         return self._thread.is_alive()
