@@ -7,10 +7,13 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from random import Random
 
+import grpc
 import pytest
 
 from pyetcd.client import AsyncClient, Client, ClientClosed, Item
+from pyetcd.client.core import pagination
 from pyetcd.launch.etcd_process import EtcdProcess
+from pyetcd.pb import rpc_pb2 as rpc
 
 TIMEOUT = 60
 
@@ -104,3 +107,28 @@ def test_async_observer_yields_leaders_and_stops_when_closed(client: Client, etc
                 assert [each async for each in held] == []
 
     asyncio.run(story())
+
+
+def test_observer_reads_again_if_a_compaction_interrupts_its_reload(etcd, client, monkeypatch):
+    monkeypatch.setattr(pagination, "FIRST_PAGE", 1)
+    next_page, compactions = pagination.RangePaginator.next_page, []
+
+    def compact():
+        compactions.append(client.put("unrelated", ""))
+        with grpc.insecure_channel(etcd.endpoint) as channel:
+            request = rpc.CompactionRequest(revision=compactions[-1]).SerializeToString()
+            channel.unary_unary("/etcdserverpb.KV/Compact")(request, timeout=TIMEOUT)
+
+    async def compact_between_pages(pages, **options):
+        if pages.revision and len(compactions) == 1:
+            compact()
+        return await next_page(pages, **options)
+
+    with client.observe("scheduler") as leaders:
+        assert next(leaders) is None
+        for name in "ab":
+            client.put(f"scheduler/{name}", name)
+        compact()
+        monkeypatch.setattr(pagination.RangePaginator, "next_page", compact_between_pages)
+        assert text(next(leaders)) == "a"
+    assert len(compactions) == 2

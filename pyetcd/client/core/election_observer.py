@@ -91,7 +91,7 @@ class LeaderWatch:
     async def _read_again(self) -> Item | None:
         """Read the election's keys. Like the watch, keep trying for as long as an outage lasts."""
         while not self._closed:
-            with suppress(errors.Unavailable):
+            with suppress(errors.Unavailable, errors.Compacted):  # A compaction can come between two pages.
                 return await self._read()
             await self._space.session.transport.pause(PAUSE)
         return None

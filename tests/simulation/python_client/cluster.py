@@ -2,12 +2,15 @@
 
 import asyncio
 from functools import partial
+from unittest.mock import patch
 
 from pyetcd.api.rpc.errors import status
 from pyetcd.api.rpc.wait_for_auth_token import wait_for_token
 from pyetcd.errors import NoLeader
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.server.peers.no_leader_timeout import MAX_LEADERLESS_ELECTIONS
+from pyetcd.state.auth.jwt_keys import create_signer
+from pyetcd.state.auth.jwt_tokens import JWTTokens
 from tests.api.rpc.recorded_call import RecordedCall
 from tests.simulation.network import Network
 from tests.simulation.node import Node
@@ -16,6 +19,7 @@ from tests.simulation.thresholds import Tuning
 USER, PASSWORD = "root", "password"
 TUNING = Tuning(segment_bytes=100_000, checkpoint_entries=200, kept_entries=10_000, compaction_batch=1000)
 TICK_SECONDS = 0.25
+JWT_SECONDS = 300.0
 
 
 class NoHistory:
@@ -97,6 +101,7 @@ class Cluster:
     """One or three members. The cluster's own requests bypass the client ports, so only member failures affect them."""
 
     def __init__(self, directory, clock, random, size):
+        self.wall_clock = 0.0  # Only JWTs use it, so they expire only if a test advances it.
         ids = list(range(1, size + 1))
         self.network, self.nodes = Network(clock, random, ids), {}
         for id in ids:
@@ -107,10 +112,17 @@ class Cluster:
                 from tests.simulation.cluster_node import ClusterNode  # This import needs the Raft extension.
 
                 node = ClusterNode(self.nodes, self.network, ids, bool, *arguments)
-            node.progress_seconds = 600.0
+            node.progress_seconds = random.choice((600.0, 600.0, 7.0))
             self.nodes[id] = node
             node.start()
         self.endpoints = [Endpoint(node) for node in self.nodes.values()]
+
+    def use_jwts(self):
+        """Return a context in which the members issue JWTs, also after a restart."""
+        tokens = partial(JWTTokens, "HS256", create_signer("HS256", b"", b"secret"), JWT_SECONDS, lambda: self.wall_clock)
+        for node in self.nodes.values():
+            node.member.auth.tokens = tokens()
+        return patch("tests.simulation.node.SimpleTokens", lambda *_: tokens())
 
     def running(self):
         return [each for each in self.endpoints if each.is_listening and not each.is_frozen]
@@ -141,15 +153,20 @@ class Cluster:
         assert call.sent, f"{path} failed on a healthy cluster: {call.status}"
         return call.sent[0]
 
-    def compact(self):
-        if leader := self.leader():
-            request = rpc.CompactionRequest(revision=leader.node.store.revision)
-            self.send(b"KV/Compact", request, rpc.CompactionResponse)
+    def compact(self, revision):
+        self.send(b"KV/Compact", rpc.CompactionRequest(revision=revision), rpc.CompactionResponse)
 
-    async def enable_auth(self):
+    def expire_tokens(self):
+        self.wall_clock += JWT_SECONDS
+        for node in self.nodes.values():
+            node.member.auth.tokens.invalidate_user(USER)
+
+    async def add_user(self):
         await self.ask(b"Auth/UserAdd", rpc.AuthUserAddRequest(name=USER, password=PASSWORD), rpc.AuthUserAddResponse)
         grant = rpc.AuthUserGrantRoleRequest(user=USER, role="root")
         await self.ask(b"Auth/UserGrantRole", grant, rpc.AuthUserGrantRoleResponse)
+
+    async def enable_auth(self):
         await self.ask(b"Auth/AuthEnable", rpc.AuthEnableRequest(), rpc.AuthEnableResponse)
 
     def close(self):

@@ -4,10 +4,20 @@ import asyncio
 from math import ceil
 
 from pyetcd.client.core.auth import SECOND_LOGIN_SECONDS
+from pyetcd.client.core.probe import HANG_SECONDS
+from pyetcd.client.core.rpc_methods import AUTHENTICATE, DELETE, GRANT, KEEP_ALIVE, PUT, RANGE, REVOKE, TXN, WATCH
+from pyetcd.pb import rpc_pb2 as rpc
 from tests.simulation.clock import Violation
+from tests.simulation.python_client.cluster import PASSWORD, USER
+from tests.simulation.python_client.lock_programs import SESSION
+from tests.simulation.python_client.programs import PREFIX
 from tests.simulation.python_client.transport import PING_SECONDS, PING_TIMEOUT
 
+MAX_LOSS_SECONDS = 30.0
 DRAIN_SECONDS = 7.0  # After SIGTERM, etcd refuses new calls, and waits this long for the open watches.
+MAX_BACKLOG_SECONDS = 240
+"""The longest time for which the logins that connection resets have queued may keep a member busy."""
+METHODS = (AUTHENTICATE, DELETE, GRANT, KEEP_ALIVE, PUT, RANGE, REVOKE, TXN, WATCH)
 
 
 async def restart(world, seconds):
@@ -35,14 +45,17 @@ async def pause(world, seconds):
 
 
 async def lose_responses(world, seconds):
-    """Reset connections at random, in place of a response."""
+    """Reset connections at random, in place of any response or of the responses to one kind of request."""
     loss = world.random.choice((0.1, 0.5, 1.0))
+    path = world.random.choice(METHODS).path if world.random.random() < 0.4 else ""
+    if tokens_expire := world.random.random() < 0.5:
+        world.cluster.expire_tokens()
     for each in world.connections:
-        each.loss = loss
-    await asyncio.sleep(seconds)
+        each.loss, each.lossy_path = loss, path
+    await asyncio.sleep(min(seconds, MAX_LOSS_SECONDS))
     for each in world.connections:
         each.loss = 0.0
-    return await _finish_lost_logins(world.cluster.endpoints)
+    return tokens_expire + await _finish_lost_logins(world.cluster.endpoints)
 
 
 async def _finish_lost_logins(endpoints):
@@ -52,7 +65,7 @@ async def _finish_lost_logins(endpoints):
     """
     backlog, waited = max(each.login_backlog for each in endpoints), 0
     while any(each.login_backlog > len(each.connections) * each.login_seconds for each in endpoints):
-        if waited > 3 * backlog:
+        if waited > MAX_BACKLOG_SECONDS:
             raise Violation(f"the clients kept a backlog of {backlog:.0f} s of logins going for {waited} s")
         await asyncio.sleep(1)
         waited += 1
@@ -68,6 +81,50 @@ async def silence_connections(world, seconds):
     for each in silent:
         if each.is_silent:
             each.reset()
+    return 0
+
+
+async def delay_messages(world, seconds):
+    """Delay each response by a random time, and sometimes each request too. The limit differs between connections."""
+    limit, delays_requests = world.random.choice((0.3, 1.0, 3.0, 6.0)), world.random.random() < 0.4
+    for each in world.connections:
+        each.max_response_delay = limit * world.random.choice((0.1, 1.0, 1.0))
+        each.max_request_delay = each.max_response_delay * delays_requests
+    await asyncio.sleep(seconds)
+    for each in world.connections:
+        each.max_response_delay = each.max_request_delay = world.jitter
+    await asyncio.sleep(limit * (1 + delays_requests))
+    return ceil(seconds / 10) if limit > HANG_SECONDS else 0  # One slow response can look like a token that hangs.
+
+
+async def change_users(world, seconds):
+    """Change users or roles, which outdates all JWTs. A new password also invalidates the user's simple tokens."""
+    name = f"name-{world.random.getrandbits(64)}"
+    changes = [
+        (b"UserAdd", rpc.AuthUserAddRequest(name=name, options={"no_password": True})),
+        (b"RoleAdd", rpc.AuthRoleAddRequest(name=name)),
+        (b"UserChangePassword", rpc.AuthUserChangePasswordRequest(name=USER, password=PASSWORD)),
+    ]
+    chosen = world.random.sample(changes, world.random.randint(1, 2))
+    for path, request in chosen:
+        await asyncio.sleep(seconds / 4)
+        await world.cluster.ask(b"Auth/" + path, request, getattr(rpc, f"Auth{path.decode()}Response"))
+    return len(chosen)
+
+
+async def remove_leased_keys(world, seconds):
+    """Act as an administrator who deletes the keys of locks and registrations, or revokes leases."""
+    items = [each for each in world.history.state(world.history.revision, "").values() if each.lease]
+    for item in items:
+        if item.key.startswith(PREFIX) or world.random.random() < 0.5:
+            continue
+        world.evict(item)
+        if item.key == SESSION or world.random.random() < 0.5:
+            world.cluster.send(b"Lease/LeaseRevoke", rpc.LeaseRevokeRequest(ID=item.lease), rpc.LeaseRevokeResponse)
+        else:
+            request = rpc.DeleteRangeRequest(key=item.key.encode())
+            world.cluster.send(b"KV/DeleteRange", request, rpc.DeleteRangeResponse)
+    await asyncio.sleep(world.ttl / 3)  # A client notices the removal at its next renewal.
     return 0
 
 
@@ -95,5 +152,8 @@ async def freeze_endpoint(world, seconds):
     return 0
 
 
-SINGLE_NODE_OUTAGES = (restart, restart, restart, pause, lose_responses, silence_connections)
-CLUSTER_OUTAGES = (*SINGLE_NODE_OUTAGES, change_leader, kill_endpoint, freeze_endpoint)
+SINGLE_NODE_OUTAGES = (
+    *(restart, restart, restart, lose_responses, lose_responses, delay_messages, delay_messages),
+    *(pause, silence_connections, change_users, remove_leased_keys),
+)
+CLUSTER_OUTAGES = (*SINGLE_NODE_OUTAGES, *(change_leader, kill_endpoint, freeze_endpoint) * 2)

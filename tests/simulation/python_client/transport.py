@@ -2,6 +2,7 @@
 
 import asyncio
 from functools import partial
+from math import inf
 
 from pyetcd.client.aio.transport import AsyncTransport
 from pyetcd.client.aio.watch_pacing import WatchPacer
@@ -58,6 +59,11 @@ class Connection:
         self.streams = []
         self.logins = 0  # without those that the outage itself has ended
         self.loss = 0.0  # the probability that the connection is reset instead of delivering a response
+        self.lossy_path = ""  # the only RPC whose responses can cause that reset, or "" for all
+        self.max_request_delay = self.max_response_delay = 0.0
+        self.requests = []  # the time and the path of each call
+        self.most_repeats = 0  # the longest series of retries without a pause
+        self.failures = {}  # by path and request: the time of the last lost call, and the retries before it
         self.is_silent = False  # Responses vanish until the client notices and reconnects.
         self.drops_requests = False  # whether a silent connection also loses its requests
         self._is_connected = self._has_failed = False
@@ -88,12 +94,16 @@ class Connection:
 
         self._clock.at(self._clock.time + self._random.uniform(0.1, 1.2) * MAX_BACKOFF_SECONDS, reconnect)
 
-    def deliver(self, action):
-        if self.loss and self._random.random() < self.loss:
+    def delay(self, limit):
+        return LATENCY + (limit and self._random.uniform(0.0, limit))
+
+    def deliver(self, stream, action):
+        if self.loss and self.lossy_path in ("", stream.path) and self._random.random() < self.loss:
             self.reset()
         elif not self.is_silent:
             self._heard_at = self._clock.time
-            self._clock.at(self._clock.time + LATENCY, action)
+            stream.received_at = max(stream.received_at, self._clock.time + self.delay(self.max_response_delay))
+            self._clock.at(stream.received_at, action)
 
     def check_keepalive(self):
         silence = self._clock.time - self._heard_at
@@ -110,17 +120,19 @@ class Connection:
 
 
 class Stream:
-    """The client's side of one call."""
+    """The client's side of one call. Its messages stay in order, but can overtake those of other calls."""
 
     def __init__(self, connection, target, path):
-        self._connection, self._target, self._path = connection, target, path
+        self._connection, self._target, self.path = connection, target, path
+        self.received_at = self._arrives_at = 0.0
         self._node = connection.endpoint.node
         self._inbox, self._unsent = asyncio.Queue(), []
-        self._loop = self._session = self._failure = None
+        self._loop = self._session = self._failure = self._request = None
         self.call = ServerCall(self, connection, target)
         if (timeout := timeout_or_none(target.timeout)) is not None:
             error = CallFailed(DEADLINE_EXCEEDED, f"{target.endpoint} did not respond within {timeout:.3g} s")
             self._node.clock.at(self._node.clock.time + timeout, partial(self.end, error))
+        connection.requests.append((self._node.clock.time, path))
         connection.open(self)
 
     def connected(self):
@@ -131,28 +143,36 @@ class Stream:
             self.send(request)
 
     def send(self, request):
+        if self._request is None:
+            self._request, connection = (self.path, request), self._connection
+            failed_at, repeats = connection.failures.pop(self._request, (-inf, 0))
+            self._repeats = repeats + 1 if self._node.clock.time < failed_at + LATENCY else 0
+            connection.most_repeats = max(connection.most_repeats, self._repeats)
         if self._loop is None:
             return self._unsent.append(request)
         if self._connection.is_silent and self._connection.drops_requests:
             return None
         delay = 0.0
-        if self._path == AUTHENTICATE.path:
+        if self.path == AUTHENTICATE.path:
             self._connection.logins += 1
             delay = self._connection.endpoint.login_delay()
         self._to_server(partial(self._arrive, request), delay)
 
     def _to_server(self, action, delay=0.0):
-        self._node.clock.at(self._node.clock.time + LATENCY + delay, partial(self._loop.soon, action))
+        clock, connection = self._node.clock, self._connection
+        self._arrives_at = max(self._arrives_at, clock.time + connection.delay(connection.max_request_delay))
+        clock.at(self._arrives_at + delay, partial(self._loop.soon, action))
 
     def _arrive(self, request):
         if self.call.open and self._session is None:
-            method, start = self._connection.endpoint.handler(self._path)
+            method, start = self._connection.endpoint.handler(self.path)
             self._session = start(self.call) if method.kind is Kind.BIDI else start(self.call, request)
         if self.call.open and self._session is not None:
             self._session.message(request)
 
     def receive(self, response):
         if not self._failure:
+            self._repeats = 0
             self._inbox.put_nowait(response)
 
     async def read(self):
@@ -168,9 +188,11 @@ class Stream:
             return
         self._failure = failure
         self._inbox.put_nowait(None)
+        if failure.code == UNAVAILABLE and self._request:
+            self._connection.failures[self._request] = self._node.clock.time, self._repeats
         if self._loop is not None:
             self._connection.streams.remove(self)
-            if self._path == AUTHENTICATE.path and failure.code == UNAVAILABLE:
+            if self.path == AUTHENTICATE.path and failure.code == UNAVAILABLE:
                 self._connection.logins -= 1
             self._to_server(lambda: self.call.open and self.call.reset())
 
@@ -187,10 +209,10 @@ class ServerCall(RecordedCall):
 
     def send_many(self, bodies):
         for body in bodies if self.open else ():
-            self._connection.deliver(partial(self._stream.receive, body))
+            self._connection.deliver(self._stream, partial(self._stream.receive, body))
 
     def fail(self, code, text):
         if self.open:
             super().fail(code, text)
             failure = CallFailed(int(code) or UNAVAILABLE, text or "the server closed the stream")
-            self._connection.deliver(partial(self._stream.end, failure))
+            self._connection.deliver(self._stream, partial(self._stream.end, failure))
