@@ -112,14 +112,16 @@ class Cluster:
                 from tests.simulation.cluster_node import ClusterNode  # This import needs the Raft extension.
 
                 node = ClusterNode(self.nodes, self.network, ids, bool, *arguments)
-            node.progress_seconds = random.choice((600.0, 600.0, 7.0))
+            node.progress_seconds = random.choice((600.0, 600.0, 1.0))
             self.nodes[id] = node
             node.start()
         self.endpoints = [Endpoint(node) for node in self.nodes.values()]
 
     def use_jwts(self):
         """Return a context in which the members issue JWTs, also after a restart."""
-        tokens = partial(JWTTokens, "HS256", create_signer("HS256", b"", b"secret"), JWT_SECONDS, lambda: self.wall_clock)
+        tokens = partial(
+            JWTTokens, "HS256", create_signer("HS256", b"", b"secret"), JWT_SECONDS, lambda: self.wall_clock
+        )
         for node in self.nodes.values():
             node.member.auth.tokens = tokens()
         return patch("tests.simulation.node.SimpleTokens", lambda *_: tokens())

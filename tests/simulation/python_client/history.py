@@ -54,7 +54,9 @@ class History:
                 assert pair.mod_revision == self.revision + 1
                 self._states[pair.mod_revision] = dict(self._states[self.revision])
                 self.revision = pair.mod_revision
-            item = Item(pair.key.decode(), pair.value, pair.version, pair.create_revision, pair.mod_revision, pair.lease)
+            item = Item(
+                pair.key.decode(), pair.value, pair.version, pair.create_revision, pair.mod_revision, pair.lease
+            )
             state = self._states[self.revision]
             self.changes.append(Change(item, state.pop(item.key, None)))
             if item.version:

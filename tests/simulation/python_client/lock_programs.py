@@ -172,7 +172,9 @@ class LeasedKey(Program):
                     self._lease = lease
                     while not lease.lost.is_set():
                         self._check(lease)
-                        await asyncio.sleep(0.5)
+                        await asyncio.sleep(min(0.5, lease.remaining + 0.01))
+                        if not lease.remaining and not lease.lost.is_set():
+                            raise Violation("a lease has expired, but its `lost` is not set")
 
     def _check(self, lease):
         if lease.id in self.revoked or not self._cluster.is_healthy():

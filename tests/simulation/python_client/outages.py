@@ -48,14 +48,12 @@ async def lose_responses(world, seconds):
     """Reset connections at random, in place of any response or of the responses to one kind of request."""
     loss = world.random.choice((0.1, 0.5, 1.0))
     path = world.random.choice(METHODS).path if world.random.random() < 0.4 else ""
-    if tokens_expire := world.random.random() < 0.5:
-        world.cluster.expire_tokens()
     for each in world.connections:
         each.loss, each.lossy_path = loss, path
     await asyncio.sleep(min(seconds, MAX_LOSS_SECONDS))
     for each in world.connections:
         each.loss = 0.0
-    return tokens_expire + await _finish_lost_logins(world.cluster.endpoints)
+    return await _finish_lost_logins(world.cluster.endpoints)
 
 
 async def _finish_lost_logins(endpoints):

@@ -1,14 +1,18 @@
-"""Bugs that the client had. The simulation must find each one while its patch is active."""
+"""Bugs that the client had or could have. The simulation must find each one while its patch is active."""
 
 from typing import NamedTuple
 from unittest.mock import patch
 
-from pyetcd.client.core import auth, leases, service_registration, session
+from pyetcd import errors
+from pyetcd.client.core import auth, failures, leases, service_registration, session
 from pyetcd.client.core.auth import AuthTokenCache
 from pyetcd.client.core.election_observer import LeaderWatch
-from pyetcd.client.core.failures import to_client_error
+from pyetcd.client.core.failures import RetryAction, classify_failure, to_client_error
 from pyetcd.client.core.leases import ClientLease
 from pyetcd.client.core.lock_queue import Candidate
+from pyetcd.client.core.prefix_cache import PrefixCache
+from pyetcd.client.core.transport import UNAVAILABLE, NotSent
+from pyetcd.client.core.watching import ResumingWatch
 
 
 class PlantedBug(NamedTuple):
@@ -33,7 +37,54 @@ def _until_after_the_expiry(lease):
     return max(lease.left, leases.MIN_RENEWAL_TIMEOUT) if lease.left else 0.0
 
 
+def _resume_after_the_created_response(watch, response, accept=ResumingWatch._accept):
+    accept(watch, response)
+    watch._next = max(watch._next, response.header.revision + 1)
+
+
+async def _count_ttl_from_the_response(lease, timeout=None, renew=ClientLease.renew):
+    await renew(lease, timeout)
+    lease._expires_at = lease._session.transport.now() + lease.ttl
+
+
+async def _forget_later_predecessors(candidate, predecessor=Candidate._predecessor):
+    return None if candidate._watching else await predecessor(candidate)
+
+
+def _retry_after_a_lost_connection(failure, idempotent):
+    return RetryAction.GO_ON if failure.code == UNAVAILABLE else classify_failure(failure, idempotent)
+
+
+async def _reload_without_deletions(cache, read_again=PrefixCache._read_again):
+    cache._fingerprints.clear()
+    await read_again(cache)
+
+
+async def _repeat_reset_logins(cache, login, target, authenticate=AuthTokenCache._authenticate):
+    while True:
+        try:
+            return await authenticate(cache, login, target)
+        except NotSent as failure:
+            if "was lost" not in failure.text:
+                raise
+
+
 BUGS = {
+    "created-response-moves-resume-point": PlantedBug(
+        ResumingWatch, "_accept", _resume_after_the_created_response, "a watch"
+    ),
+    "lease-counted-from-response": PlantedBug(ClientLease, "renew", _count_ttl_from_the_response, "less at the server"),
+    "lock-waits-for-one-predecessor": PlantedBug(Candidate, "_predecessor", _forget_later_predecessors, "overlap"),
+    "write-retried-after-lost-connection": PlantedBug(
+        session, "classify_failure", _retry_after_a_lost_connection, "applied 2 times"
+    ),
+    "reload-keeps-deleted-keys": PlantedBug(PrefixCache, "_read_again", _reload_without_deletions, "never existed"),
+    "old-auth-revision-not-renewed": PlantedBug(
+        failures, "TOKEN_ERRORS", failures.TOKEN_ERRORS - {errors.AuthOldRevision}, "AuthOldRevision"
+    ),
+    "reset-login-repeated-at-once": PlantedBug(
+        AuthTokenCache, "_authenticate", _repeat_reset_logins, "without a pause"
+    ),
     "waiter-gets-a-lost-lock": PlantedBug(Candidate, "_check_lease", lambda candidate: None, "with a lost lock"),
     "stale-token-is-raised": PlantedBug(
         session, "_error_after_rejection", lambda failure, is_persistent: to_client_error(failure), "InvalidAuthToken"
@@ -46,12 +97,10 @@ BUGS = {
         ClientLease, "_revoke", _revoke_only_before_the_countdown_ends, "nobody holds"
     ),
     "loss-is-reported-late": PlantedBug(
-        ClientLease, "_time_for_requests", property(_until_after_the_expiry), "overlap", first_seed=69
+        ClientLease, "_time_for_requests", property(_until_after_the_expiry), "its `lost`"
     ),
-    "outage-ends-an-observation": PlantedBug(
-        LeaderWatch, "_read_again", LeaderWatch._read, "Observer program ended", first_seed=35
-    ),
+    "outage-ends-an-observation": PlantedBug(LeaderWatch, "_read_again", LeaderWatch._read, "Observer program ended"),
     "registration-returns-late": PlantedBug(
-        service_registration, "delay_after", lambda error, delays: next(delays), "the registry has", first_seed=74
+        service_registration, "delay_after", lambda error, delays: next(delays), "the registry has"
     ),
 }

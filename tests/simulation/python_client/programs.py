@@ -154,7 +154,9 @@ class Watcher(Program):
 
     def verify(self, history):
         for revision, items, seen in self._watches:
-            if sorted(items, key=lambda item: item.key) != [item for _, item in sorted(history.state(revision, PREFIX).items())]:
+            if sorted(items, key=lambda item: item.key) != [
+                item for _, item in sorted(history.state(revision, PREFIX).items())
+            ]:
                 raise Violation(f"`items` returned other keys than those of revision {revision}")
             for got, expected in zip(seen, history.changes_after(revision, PREFIX), strict=False):
                 # The server omits a previous item that has been compacted.

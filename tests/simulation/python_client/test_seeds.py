@@ -1,4 +1,4 @@
-"""The guides' programs survive random outages, and the simulation finds the bugs that the client had."""
+"""The guides' programs survive random outages, and the simulation finds planted bugs."""
 
 import pytest
 
@@ -6,7 +6,6 @@ from tests.simulation.clock import Violation
 from tests.simulation.python_client.planted_bugs import BUGS
 from tests.simulation.python_client.world import run_seed
 from tests.upstream_tools import require_raft_extension
-from tests.variants import further
 
 LONG = pytest.mark.all
 MAX_SEEDS = 300
@@ -24,7 +23,7 @@ def find_violation(seed, members):
 
 @pytest.mark.parametrize(
     ("members", "seeds"),
-    [(1, range(1, 4)), further(1, range(4, 21)), pytest.param(3, range(1, 11), marks=LONG)],
+    [(1, range(1, 4)), pytest.param(1, range(4, 31), marks=LONG), pytest.param(3, range(1, 9), marks=LONG)],
     ids=str,
 )
 def test_programs_of_the_guides_survive_random_outages(members, seeds):

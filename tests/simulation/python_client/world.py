@@ -70,7 +70,7 @@ class World:
         self.random, self._clock, self._began = random, clock, clock.time
         self.cluster = Cluster(directory, clock, random, size)
         self.ttl = random.choice((10, 10, 10, 5, 20))
-        self._has_passwords = random.random() < 0.6
+        self._has_passwords = random.random() < 0.7
         self.history = History(self.cluster, clock)
         self.has_jwts = self._has_passwords and random.random() < 0.5
         self.jitter = random.choice((0.0, 0.0, 0.01))  # the longest usual delay of a message
@@ -135,7 +135,9 @@ class World:
 
     async def _start_programs(self):
         random, ttl = self.random, self.ttl
-        jobs, election = (lock_programs.Holders(name, self.history, partial(self._start, is_endless=False)) for name in LOCKS)
+        jobs, election = (
+            lock_programs.Holders(name, self.history, partial(self._start, is_endless=False)) for name in LOCKS
+        )
         self._locks = [jobs, election]
         self._checked += self._locks
         for number in range(CLIENTS):
@@ -194,13 +196,18 @@ class World:
         self._log(f"TTL {self.ttl} s, {auth if self._has_passwords else 'no auth'}")
         for each in cluster.endpoints:
             each.login_seconds = self._login_seconds
-        is_slow = self._login_seconds > 0.05
+        # A client cannot tell a slow login from a lost one, so it also tries the other members.
+        self._logins_per_event = len(cluster.endpoints) if self._login_seconds > 0.05 else 1
         for number in range(1, OUTAGES + 1):
             outage = random.choice(SINGLE_NODE_OUTAGES if len(cluster.endpoints) == 1 else CLUSTER_OUTAGES)
             seconds = random.uniform(0.0, 3 * self.ttl)
             self._log(f"{outage.__name__} for {seconds:.3f} s")
-            # A client cannot tell a slow login from a lost one, so it also tries the other members.
-            self._allowed_logins += await outage(self, seconds) * (len(cluster.endpoints) if is_slow else 1)
+            expiry = asyncio.get_running_loop().call_later(random.uniform(0.0, seconds / 2), self._expire_tokens)
+            if not self._has_passwords or random.random() < 0.4:
+                expiry.cancel()
+            logins = await outage(self, seconds)
+            self._allowed_logins += logins * self._logins_per_event
+            expiry.cancel()
             await self._until_healthy()
             if number < OUTAGES and random.random() < 0.25:  # The next outage interrupts the recovery.
                 await asyncio.sleep(random.uniform(0.0, 3.0))
@@ -208,6 +215,11 @@ class World:
             else:
                 await self._check_recovery()
         await self._check_cleanup()
+
+    def _expire_tokens(self):
+        self._log("the auth tokens expire")
+        self._allowed_logins += self._logins_per_event
+        self.cluster.expire_tokens()
 
     async def _check_cleanup(self):
         """Cancel the programs, which must release their locks, leases and watches while their clients stay open."""
