@@ -12,6 +12,7 @@ from tests.simulation.clock import Violation
 PREFIX = "app/"
 MARKER = "marker"  # Each check of a recovery writes a higher number to this key under PREFIX.
 TIMEOUT = 5.0
+COUNTER = "counters/shared"
 
 
 class Program:
@@ -50,7 +51,12 @@ class Writer(Program):
                 await self._pause()
             with suppress(Unavailable):
                 await self._read_and_delete(folder, written)
-            await self._pause()
+            with suppress(Unavailable):
+                await self._client.change(COUNTER, self._increment)
+
+    async def _increment(self, old):
+        await self._pause()  # Another writer can change the counter meanwhile.
+        return b"%d" % (int(old or 0) + 1)
 
     async def _pause(self):
         await asyncio.sleep(self._random.uniform(0.0, 4.0))
@@ -108,6 +114,8 @@ class Writer(Program):
         for value, allowed in self._outcomes.items():
             if applied[value] not in allowed:
                 raise Violation(f"a write was applied {applied[value]} times, but its result allows only {allowed}")
+        for each in history.changes_after(1, COUNTER):
+            self._require(int(each.text) == each.item.version, "`change` lost or repeated an update")
         for each in puts:
             self._require(self._revisions.get(each.text, each.revision) == each.revision, "put had a wrong revision")
 
