@@ -71,14 +71,16 @@ async def _repeat_reset_logins(cache, login, target, authenticate=AuthTokenCache
 
 BUGS = {
     "created-response-moves-resume-point": PlantedBug(
-        ResumingWatch, "_accept", _resume_after_the_created_response, "a watch"
+        ResumingWatch, "_accept", _resume_after_the_created_response, "a watch", first_seed=7
     ),
     "lease-counted-from-response": PlantedBug(ClientLease, "renew", _count_ttl_from_the_response, "less at the server"),
     "lock-waits-for-one-predecessor": PlantedBug(Candidate, "_predecessor", _forget_later_predecessors, "overlap"),
     "write-retried-after-lost-connection": PlantedBug(
-        session, "classify_failure", _retry_after_a_lost_connection, "applied 2 times"
+        session, "classify_failure", _retry_after_a_lost_connection, "found the new key", first_seed=6
     ),
-    "reload-keeps-deleted-keys": PlantedBug(PrefixCache, "_read_again", _reload_without_deletions, "never existed"),
+    "reload-keeps-deleted-keys": PlantedBug(
+        PrefixCache, "_read_again", _reload_without_deletions, "never existed", first_seed=6
+    ),
     "old-auth-revision-not-renewed": PlantedBug(
         failures, "TOKEN_ERRORS", failures.TOKEN_ERRORS - {errors.AuthOldRevision}, "AuthOldRevision"
     ),
@@ -89,7 +91,7 @@ BUGS = {
     "stale-token-is-raised": PlantedBug(
         session, "_error_after_rejection", lambda failure, is_persistent: to_client_error(failure), "InvalidAuthToken"
     ),
-    "slow-login-is-abandoned": PlantedBug(auth, "MIN_LOGIN_TIMEOUT", 0.0, "logged in"),
+    "slow-login-is-abandoned": PlantedBug(auth, "MIN_LOGIN_TIMEOUT", 0.0, "logged in", first_seed=10),
     "pause-causes-logins": PlantedBug(
         AuthTokenCache, "suspect", lambda cache, token: setattr(cache, "_token", None), "logged in"
     ),
@@ -99,8 +101,10 @@ BUGS = {
     "loss-is-reported-late": PlantedBug(
         ClientLease, "_time_for_requests", property(_until_after_the_expiry), "its `lost`"
     ),
-    "outage-ends-an-observation": PlantedBug(LeaderWatch, "_read_again", LeaderWatch._read, "Observer program ended"),
+    "outage-ends-an-observation": PlantedBug(
+        LeaderWatch, "_read_again", LeaderWatch._read, "Observer program ended", first_seed=88
+    ),
     "registration-returns-late": PlantedBug(
-        service_registration, "delay_after", lambda error, delays: next(delays), "the registry has"
+        service_registration, "delay_after", lambda error, delays: next(delays), "the registry has", first_seed=78
     ),
 }

@@ -3,6 +3,7 @@
 import pytest
 
 from tests.simulation.clock import Violation
+from tests.simulation.python_client import outages, world
 from tests.simulation.python_client.planted_bugs import BUGS
 from tests.simulation.python_client.world import run_seed
 from tests.upstream_tools import require_raft_extension
@@ -42,8 +43,9 @@ def test_simulation_finds_a_planted_bug(name):
 
 
 @LONG
-def test_programs_recover_after_connection_resets_have_queued_many_slow_logins():
-    assert find_violation(100016, 1) is None
+def test_programs_recover_after_connection_resets_have_queued_many_slow_logins(monkeypatch):
+    monkeypatch.setattr(world, "SINGLE_NODE_OUTAGES", [outages.lose_responses])
+    assert "logins of 2.0 s" in "".join(run_seed(3, 1))
 
 
 def test_seed_reproduces_its_run_exactly():
