@@ -161,8 +161,8 @@ def measure_learner(cluster: Cluster, kind: str, keys: int) -> Sample:
 
 METHOD = """\
 Each cell shows etcd / pyetcd (pure Python) / pyetcd (mypyc). Each ratio is the pure-Python build divided by etcd, and
-the CPU ratio is followed by that of the mypyc build. The values are medians of {runs} runs, except that the learner
-joins once. All members run on CPU 0, and the load generator runs on CPU 1. CPU time and memory are totals for the three
+the CPU ratio is followed by that of the mypyc build. The values are medians of {runs} runs.
+All members run on CPU 0, and the load generator runs on CPU 1. CPU time and memory are totals for the three
 members.
 """
 
@@ -236,9 +236,8 @@ def main() -> int:
         for side in sorted(sides, reverse=bool(turn % 2)):
             with tempfile.TemporaryDirectory(dir=ROOT / "build") as directory:
                 run_once(results, side, Path(directory), scale)
-    for side in sides:
-        with tempfile.TemporaryDirectory(dir=ROOT / "build") as directory:
-            run_learner(results, side, Path(directory), options.keys // scale)
+            with tempfile.TemporaryDirectory(dir=ROOT / "build") as directory:
+                run_learner(results, side, Path(directory), options.keys // scale)
     text = page_tables(results, options.keys // scale)
     print(report(results, runs), text, sep="\n")
     if not options.quick:
