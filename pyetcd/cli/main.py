@@ -26,7 +26,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
             return _sub_command(argv[0], argv[1:])
         from pyetcd.cli.serve import run_server
 
-        return run_server(sys.argv[0], argv)
+        return run_server(sys.argv[0], argv, may_restart=arguments is None)
     except ImportError as error:
         if error.name != "rocksdict":
             raise

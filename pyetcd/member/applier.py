@@ -297,7 +297,7 @@ class Applier:
         """Write the changes up to the entry ``last`` to the backend.
 
         If ``may_wait`` is true, the backend may postpone the write and combine it with a later write. If the write
-        fails, the member accepts no more writes. The entries are not lost in that case, because they are in the WAL.
+        fails, the member rejects further writes. The entries are not lost in that case, because they are in the WAL.
         """
         self._backend.put(_META, CONSISTENT_INDEX, last.index.to_bytes(8, "big"))
         if last.term != self._stored_term:

@@ -69,7 +69,7 @@ class MemberCallbacks:
         crash: Called with an unexpected exception, after which the member's in-memory state may be inconsistent.
         committed: Called after a batch of entries is written to the backend, with the index and the term of the batch's
             last entry.
-        disk_failed: Called once with the error that stopped all writes.
+        disk_failed: Called with the error when a single node stops accepting writes.
         no_space: Called when an entry has exceeded the quota, just before the alarm is raised.
         log: Receives log messages about slow responses from other members.
         raft_log: Receives log messages about elections.

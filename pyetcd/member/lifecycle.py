@@ -6,6 +6,7 @@
     OVERLOADED                       caught up       SERVING
     SERVING, OVERLOADED              leader lost     ELECTING
     ELECTING, SERVING, OVERLOADED    disk failed     READ_ONLY
+    READ_ONLY                        disk recovered  SERVING
     any                              stopped         STOPPING
 
 SERVING means that the cluster has a leader. Both the leader and its followers are in this phase.
@@ -34,6 +35,7 @@ class Event(Enum):
     FELL_BEHIND = "fell behind"
     CAUGHT_UP = "caught up"
     DISK_FAILED = "disk failed"
+    DISK_RECOVERED = "disk recovered"
     STOPPED = "stopped"
 
 
@@ -46,6 +48,7 @@ TRANSITIONS: Final[dict[tuple[Phase, Event], Phase]] = {
     (Phase.ELECTING, Event.DISK_FAILED): Phase.READ_ONLY,
     (Phase.SERVING, Event.DISK_FAILED): Phase.READ_ONLY,
     (Phase.OVERLOADED, Event.DISK_FAILED): Phase.READ_ONLY,
+    (Phase.READ_ONLY, Event.DISK_RECOVERED): Phase.SERVING,
     **{(phase, Event.STOPPED): Phase.STOPPING for phase in Phase},
 }
 """Maps a phase and an event to the next phase. Any other combination leaves the phase unchanged."""
@@ -56,13 +59,13 @@ class Availability:
 
     Attributes:
         proposal_error: The error with which proposals are currently rejected, or None if they are accepted.
-        failure: The disk failure, if any. A disk failure is permanent.
+        failure: The disk failure from which the member has not recovered, if any.
     """
 
     __slots__ = ("_on_failure", "failure", "phase", "proposal_error")
 
     def __init__(self, on_failure: Callable[[EtcdError], object]) -> None:
-        """Start in the ELECTING phase. ``on_failure`` is called once, when the disk fails."""
+        """Start in the ELECTING phase. ``on_failure`` is called when the disk begins to fail."""
         self._on_failure = on_failure
         self.phase = Phase.ELECTING
         self.proposal_error: EtcdError | None = None
@@ -77,11 +80,15 @@ class Availability:
         self.proposal_error = self._proposal_error()
 
     def disk_failed(self, failure: EtcdError) -> None:
-        """Reject all further writes with ``failure``."""
+        """Reject all writes with ``failure`` until ``disk_recovered`` is called."""
         first, self.failure = self.failure is None, failure
         self.transition(Event.DISK_FAILED)
         if first:
             self._on_failure(failure)
+
+    def disk_recovered(self) -> None:
+        self.failure = None
+        self.transition(Event.DISK_RECOVERED)
 
     @property
     def read_error(self) -> EtcdError | None:

@@ -100,6 +100,8 @@ class Member:
 
         The responses are sent before other members run.
         """
+        self.on_read_only: Callable[[], object] = bool
+        """The callback that runs when a single node begins to reject writes because of a disk failure."""
         self._wal = wal
         self._callbacks = callbacks
         self.log = callbacks.log
@@ -595,11 +597,20 @@ class Member:
         self._notify_idle()
 
     def _disk_failed(self, failure: EtcdError) -> None:
-        """Stop writing permanently, because the disk has failed.
+        """Stop writing, because the disk has failed.
 
-        In a multi-node cluster, the process also exits, because the other members can continue to accept writes.
+        In a multi-node cluster, the member also stops, because the other members can continue to accept writes.
         """
-        (self._callbacks.disk_failed if self.engine.is_single_node else self._crash)(failure)
+        if self.engine.is_single_node:
+            self._callbacks.disk_failed(failure)
+            self.on_read_only()
+        else:
+            self._crash(failure)
+
+    def resume_writes(self) -> None:
+        """Accept writes again after a failure of the backend. The WAL must not have failed."""
+        self.availability.disk_recovered()
+        self.machine.quota.refresh()
 
     def _fail_all(self, error: BaseException) -> None:
         """Fail all waiting proposals because the WAL cannot be written.

@@ -114,8 +114,8 @@ def _member(
 
     def disk_failed(error: EtcdError) -> None:
         log.error(
-            "a disk write failed; the server still serves reads, but rejects writes until it is restarted. "
-            "Check the disk for errors and free space, and then restart the server",
+            "a disk write failed; the server still serves reads, but rejects writes. If the disk is full, free "
+            "some space. If writes do not resume within a minute, check the disk for errors and restart the server",
             error=str(error),
         )
 

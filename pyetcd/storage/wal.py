@@ -43,6 +43,7 @@ from pyetcd.storage.wal_reader import (
 from pyetcd.storage.wal_segment_writer import SEGMENT_SIZE, SegmentWriter, next_segment, open_locked
 from pyetcd.storage.worker_thread import DoneCallback, Job, Worker
 
+WRITE_FAILED: Final = "cannot write the WAL"
 _PREPARE_AT: Final = 0.5  # the fraction of a segment after which the next segment is preallocated
 _INLINE_BYTES: Final = 65536
 # the maximum entries of an inline write; the event loop could do little else during such a short write
@@ -282,7 +283,7 @@ class WriteAheadLog:
                 self._fail(error)
 
     def _fail(self, error: Exception) -> DiskFailure:
-        self.failure = failure = DiskFailure(resolve_fd_paths(f"cannot write the WAL: {error}"))
+        self.failure = failure = DiskFailure(resolve_fd_paths(f"{WRITE_FAILED}: {error}"))
         return failure
 
     def _write_inline(self, data: bytes, offset: int, done: DoneCallback) -> bool:
