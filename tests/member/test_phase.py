@@ -10,12 +10,12 @@ from pyetcd.state.apply.result import ApplyResult
 from tests.member.stepped import World, ignore
 
 AFTER = """
-              leader found   leader lost   fell behind   caught up    disk failed   stopped
-electing      serving        electing      electing      electing     read only     stopping
-serving       serving        electing      overloaded    serving      read only     stopping
-overloaded    overloaded     electing      overloaded    serving      read only     stopping
-read only     read only      read only     read only     read only    read only     stopping
-stopping      stopping       stopping      stopping      stopping     stopping      stopping
+              leader found   leader lost   fell behind   caught up    disk failed   disk recovered   stopped
+electing      serving        electing      electing      electing     read only     electing         stopping
+serving       serving        electing      overloaded    serving      read only     serving          stopping
+overloaded    overloaded     electing      overloaded    serving      read only     overloaded       stopping
+read only     read only      read only     read only     read only    read only     serving          stopping
+stopping      stopping       stopping      stopping      stopping     stopping      stopping         stopping
 """
 
 REACHED: dict[Phase, list[Event]] = {

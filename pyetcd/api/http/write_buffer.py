@@ -11,7 +11,10 @@ from zope.interface import implementer
 
 @implementer(IPushProducer)
 class WriteBuffer:
-    """Writes chunks in order, either immediately or when the transport accepts more data."""
+    """Writes chunks in order, either immediately or when the transport accepts more data.
+
+    ``pending`` counts the waiting chunks, and the chunk that filled the transport, which may still hold all of it.
+    """
 
     def __init__(
         self,
@@ -26,6 +29,7 @@ class WriteBuffer:
         self._full = full
         self._waiting: deque[bytes] = deque()
         self._at_end: Callable[[], object] | None = None
+        self._last_size = 0  # of the chunk that filled the transport
         self.pending = 0
 
     def put(self, piece: bytes) -> None:
@@ -33,7 +37,13 @@ class WriteBuffer:
             self._waiting.append(piece)
             self.pending += len(piece)
         else:
-            self._write(piece)
+            self._send(piece)
+
+    def _send(self, piece: bytes) -> None:
+        self._write(piece)
+        if self._full:
+            self._last_size = len(piece)
+            self.pending += len(piece)
 
     def end(self, on_done: Callable[[], object]) -> None:
         """Call ``on_done`` after the last chunk has been written."""
@@ -48,10 +58,12 @@ class WriteBuffer:
 
     def resumeProducing(self) -> None:
         self._full = False
+        self.pending -= self._last_size
+        self._last_size = 0
         while self._waiting and not self._full:
             piece = self._waiting.popleft()
             self.pending -= len(piece)
-            self._write(piece)
+            self._send(piece)
         if self._waiting:
             return
         if self._at_end is not None:
@@ -62,5 +74,5 @@ class WriteBuffer:
 
     def stopProducing(self) -> None:
         self._waiting.clear()
-        self.pending = 0
+        self.pending = self._last_size = 0
         self._at_end = None

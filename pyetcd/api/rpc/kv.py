@@ -129,7 +129,12 @@ class KVService:
             fail(call, error)
             return
         header = member.header(store.revision)
-        call.reply(header if kv is None else header + kv + _COUNT_ONE)
+        if kv is None:
+            call.reply(header)
+        elif len(kv) < LAZY_REPLY_BYTES:
+            call.reply(header + kv + _COUNT_ONE)
+        else:
+            call.reply_lazily(len(header) + len(kv) + len(_COUNT_ONE), iter((header, kv, _COUNT_ONE)))
 
     def _timed_key(self, call: Call, key: bytes) -> None:
         start_time = self.member.now()

@@ -30,8 +30,8 @@ if TYPE_CHECKING:
     from pyetcd.transport.http2.call_interface import Call
 
 FIRST_CHUNK: Final = 10
-# The stream pauses while this many bytes are waiting for the client, which bounds its memory use.
-PENDING_BYTES: Final = 4 * 1024 * 1024
+# The stream pauses while this many bytes are waiting for the client, and a larger chunk is not copied.
+PENDING_BYTES: Final = 64 * 1024
 _UNLIMITED: Final = (1 << 63) - 1
 
 
@@ -84,7 +84,7 @@ def send(call: Call, header: bytes, kvs: Rope, tail: bytes) -> None:
     head = b"\x0a" + varint(len(header) + kvs.size + len(tail)) + header
     if kvs.size < PENDING_BYTES and not kvs.needs_reads():
         call.send(b"".join((head, kvs.join(), tail)))
-    else:  # The number of keys follows from the previous chunk, whose values can be much smaller.
+    else:
         call.send_lazily(len(head) + kvs.size + len(tail), chain((head,), kvs.pieces(), (tail,)))
 
 
@@ -155,11 +155,13 @@ class RangeChunkSender:
         self.sent = 0
         self.cursor = open_cursor(member.store, to_query(r))
         self.steps: Iterator[RangeResult | None] | None = None  # the read of the next chunk
+        self.is_waiting = False
         call.on_drain = self.drained
 
     def drained(self) -> None:
         """Send the next chunk, now that the client has read the previous chunks."""
-        if self.steps is None:
+        if self.is_waiting:
+            self.is_waiting = False
             self.resume()
 
     def resume(self) -> None:
@@ -190,7 +192,8 @@ class RangeChunkSender:
             return
         send(self.call, b"", chunk, b"")
         self.adjust(chunk.size)
-        if self.call.pending < PENDING_BYTES:
+        self.is_waiting = self.call.pending >= PENDING_BYTES
+        if not self.is_waiting:
             self.member.soon(abort_on_error(self.call, self.resume))
 
     def finish(self, chunk: Rope, more: bool) -> None:

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 BLOB_BYTES: Final = 32 * 1024
 # The stream pauses while this many bytes are waiting for the client, which bounds its memory use.
-PENDING_BYTES: Final = 1024 * 1024
+PENDING_BYTES: Final = 64 * 1024
 SLICE_PAGES: Final = 64  # pages measured per event loop iteration
 SLICE_BYTES: Final = 128 * 1024  # bytes sent per event loop iteration
 
@@ -91,7 +91,7 @@ class SnapshotStream:
     def _drained(self) -> None:
         if self._waiting:
             self._waiting = False
-            self.step()
+            self.soon(abort_on_error(self.call, self.step))
 
     def _release_snapshot(self) -> None:
         if self._messages is not None:

@@ -74,10 +74,11 @@ class CatchUpScheduler:
         if self.waiting and now >= self._last_start + self._period:
             self._start(now)
         if self.scans:
-            current = self.scans.popleft()
+            current = self.scans[0]
+            self.scans.rotate(-1)  # The scan stays in the queue, because a step can pause or cancel its watchers.
             try:
-                if not current.step():
-                    self.scans.append(current)
+                if current.step():
+                    self.scans.remove(current)
             except Exception as error:
                 self._fail_scan(current, error)
         if self.scans:
@@ -89,7 +90,6 @@ class CatchUpScheduler:
 
         Closing a stream removes its watchers from the scan.
         """
-        self.scans.append(failed)
         self._registry.on_failure({watcher.stream for watcher in failed}, error)
         if not len(failed):
             self.scans.remove(failed)

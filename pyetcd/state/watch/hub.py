@@ -1,8 +1,8 @@
 """The watch hub, which delivers each change of the store to its watchers (docs/protocol/watch.md).
 
 Watchers that are up to date (synced watchers) receive a change immediately. A watcher that started at an old revision,
-or whose stream was full, reads the store's history until it has caught up (catch_up.py). For a slow stream, the hub
-buffers no events and stores only each watcher's next revision.
+or whose stream was full, reads the store's history until it has caught up (catch_up.py). Slow streams share one
+budget for their unsent responses (backlog.py). Beyond that, the hub stores only each watcher's next revision.
 """
 
 from __future__ import annotations
@@ -12,6 +12,7 @@ from typing import Final, Protocol
 
 from pyetcd.state.mvcc.bulk_delete import changed_keys
 from pyetcd.state.mvcc.range_types import Change
+from pyetcd.state.watch.backlog import SINK_BYTES
 from pyetcd.state.watch.catch_up import CatchUpScheduler
 from pyetcd.state.watch.incremental_delivery import notify_in_slices
 from pyetcd.state.watch.registry import FRAGMENT_LIMIT, WatchedStore, WatchRegistry
@@ -105,6 +106,7 @@ class WatchHub(WatchRegistry):
         for stream in touched:
             responses += len(stream.outbox)
             stream.flush()
+        self.budget.enforce()
         return responses
 
     def _deliver(self, revision: int, change: Change, sets: Sequence[WatcherSet]) -> None:
@@ -116,8 +118,9 @@ class WatchHub(WatchRegistry):
         count = 0
         for watcher_set in sets:
             count += len(watcher_set)
-        size = (len(header) + len(tail) + len(shared.change.prev or b"")) * count
-        if self._queued_bytes + size > MAX_QUEUED_BYTES:
+        size_of_each = len(header) + len(tail) + len(shared.change.prev or b"")
+        size = size_of_each * count
+        if size_of_each > SINK_BYTES or self._queued_bytes + size > MAX_QUEUED_BYTES:
             self._queue_for_each([w for watcher_set in sets for w in watcher_set], revision, header, (shared,))
             return
         self._queued_bytes += size
@@ -165,6 +168,7 @@ class WatchHub(WatchRegistry):
             header = self.header(revision)
             for watcher, events in wanted.items():
                 self._queue_for_watcher(watcher, revision, header, events)
+            self.budget.forget_joins()
 
     def _queue_for_watcher(self, watcher: Watcher, revision: int, header: bytes, events: Sequence[SharedEvent]) -> None:
         """Queue a revision's events for a synced watcher, subject to the watcher's filters.
@@ -186,7 +190,7 @@ class WatchHub(WatchRegistry):
         if not stream.outbox:
             self._touched.append(stream)
         self.event_count += len(wanted)
-        self._queued_bytes += stream.queue_events(watcher, header, wanted)
+        self._queued_bytes += stream.queue_events(watcher, revision, header, wanted)
         if self._queued_bytes > MAX_QUEUED_BYTES:
             self.flush()
 
@@ -233,6 +237,11 @@ class WatchHub(WatchRegistry):
         watcher.state = WatcherState.CANCELED
         self.watcher_count -= 1
 
+    def rewind(self, watcher: Watcher, revision: int) -> None:
+        """Pause a watcher whose unsent events from ``revision`` on were discarded."""
+        self.detach(watcher)
+        self.mark_victim(watcher, revision)
+
     def detach(self, watcher: Watcher) -> None:
         """Stop the delivery of events to a watcher. The caller must give the watcher its next state."""
         if watcher.state is WatcherState.SYNCED:
@@ -251,7 +260,9 @@ class WatchHub(WatchRegistry):
         because the clients are not reading, return None. The hub then calls the ``wake`` function that was passed to
         ``connect`` as soon as there is more to send.
         """
-        return self.catch_up.step(now)
+        delay = self.catch_up.step(now)
+        self.budget.forget_joins()
+        return delay
 
     @property
     def slow_count(self) -> int:
@@ -264,3 +275,4 @@ class WatchHub(WatchRegistry):
         self.catch_up.check()
         assert all(watcher.state is WatcherState.SYNCED for watcher in self.synced)
         assert len(self.synced) <= self.watcher_count
+        assert self.budget.held_bytes == sum(backlog.size for backlog in self.budget.waiting)

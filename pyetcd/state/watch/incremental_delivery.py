@@ -16,7 +16,7 @@ from pyetcd.state.mvcc.bulk_delete import Deletions
 from pyetcd.state.mvcc.range_types import Change
 from pyetcd.state.watch.registry import WatchRegistry
 from pyetcd.state.watch.responses import SharedEvent
-from pyetcd.state.watch.watcher import LargeResponse, Watcher, WatcherState
+from pyetcd.state.watch.watcher import LargeResponse, LargeResponses, Watcher, WatcherState
 
 SLICE_WORK: Final = 1000
 """The work budget of one time slice, about 2 ms. One unit is a key lookup, an event for a watcher, or 512 bytes."""
@@ -30,24 +30,25 @@ def notify_in_slices(registry: WatchRegistry, revision: int, changes: Sequence[C
     This generator yields periodically so that other requests can run. The store must not change until the delivery is
     complete.
     """
-    large: dict[Watcher, LargeResponse] = {}
+    collected = LargeResponses(registry.store.value_loader)
     for wanted in _events_by_watcher(registry, revision, changes):
-        for watcher, events in wanted.items():
-            if revision >= watcher.next_revision and watcher.state is WatcherState.SYNCED:
-                if watcher not in large:
-                    large[watcher] = LargeResponse(reader=registry.store.value_loader())
-                large[watcher].add(watcher, revision, events)
+        collected.add(revision, {watcher: events for watcher, events in wanted.items() if _awaits(watcher, revision)})
         yield
+    large = collected.take()
     header = registry.header(revision)
     sent = 0
     while large:
         watcher, response = large.popitem()
-        if revision >= watcher.next_revision and watcher.state is WatcherState.SYNCED:
+        if _awaits(watcher, revision):
             _send_response(registry, watcher, revision, header, response)
         sent += 1 + response.count // 100
         if sent > SLICE_WORK:
             sent = 0
             yield
+
+
+def _awaits(watcher: Watcher, revision: int) -> bool:
+    return revision >= watcher.next_revision and watcher.state is WatcherState.SYNCED
 
 
 def _send_response(
@@ -69,9 +70,10 @@ def _send_response(
         return
     try:
         registry.event_count += response.count
-        stream.send_large(watcher, header, response)
+        stream.send_large(watcher, revision, header, response)
     except Exception as error:
         registry.on_failure([stream], error)
+    registry.budget.enforce()
 
 
 def _events_by_watcher(

@@ -19,6 +19,7 @@ from pyetcd.state.mvcc.range_types import Change
 from pyetcd.state.mvcc.value_loader import ValueLoader
 from pyetcd.state.mvcc.watch_history import HistoryPart, KeyFilter
 from pyetcd.state.watch import responses
+from pyetcd.state.watch.backlog import SendBudget
 from pyetcd.state.watch.watcher import FailureCallback, ResponseStream, Watcher, WatcherState
 from pyetcd.state.watch.watcher_group import WatcherGroup, WatcherSet
 
@@ -81,6 +82,7 @@ class WatchRegistry:
     """
 
     __slots__ = (
+        "budget",
         "error_text",
         "event_count",
         "fragment_limit",
@@ -96,6 +98,7 @@ class WatchRegistry:
     def __init__(self, store: WatchedStore, *, fragment_limit: int = FRAGMENT_LIMIT) -> None:
         self.store = store
         self.fragment_limit = fragment_limit
+        self.budget = SendBudget()
         self.synced = WatcherGroup()
         self.watcher_count = 0
         self.event_count = 0

@@ -9,10 +9,9 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Iterator, Sequence
-from itertools import accumulate
 from typing import Final
 
-from pyetcd.pb.varint import varint
+from pyetcd.pb.varint import read_varint, varint
 from pyetcd.state.mvcc.range_types import Change
 from pyetcd.state.mvcc.response_chunks import is_pause
 from pyetcd.state.mvcc.value_loader import READ_ROWS, ValueLoader
@@ -91,22 +90,22 @@ def progress(header: bytes, watch_id: int) -> bytes:
     return header + id_field(watch_id)
 
 
-def fragments(header_and_id: bytes, events: Sequence[bytes], limit: int) -> Iterator[bytes]:
-    """Yield a watch response in fragments, and keep each fragment below ``limit`` bytes if possible.
-
-    ``header_and_id`` holds the encoded fields with which every fragment begins. A response that is below the limit or
-    has only one event is not split. An event is never split, so an event that exceeds the limit gets its own oversized
-    fragment.
-    """
-    ends = list(accumulate(map(len, events)))
-    for _, pieces in fragment_pieces(header_and_id, events, ends, ends, limit):
-        yield b"".join(pieces)
+def peek(body: bytes) -> tuple[bytes, bool]:
+    """Return the ``id_field`` of a response that is not a fragment, and whether the response has events."""
+    size, start = read_varint(body, 1)
+    end = start = start + size
+    if body[start : start + 1] == _WATCH_ID:
+        end = read_varint(body, start + 1)[1]
+    return body[start:end], body[end : end + 1] == _EVENT
 
 
 def fragment_pieces(
     header_and_id: bytes, pieces: Sequence[bytes], piece_ends: Sequence[int], event_ends: Sequence[int], limit: int
 ) -> Iterator[tuple[int, list[bytes]]]:
-    """Yield the same messages as ``fragments``, each as its size and its pieces, without visiting every event.
+    """Yield a watch response in fragments, each as its size and its pieces, without visiting every event.
+
+    ``header_and_id`` holds the encoded fields with which every fragment begins. A response that is below ``limit``
+    bytes or has only one event is not split. An event that exceeds the limit gets its own oversized fragment.
 
     ``piece_ends`` and ``event_ends`` have the offset at which each piece and each event ends. A piece is cut only
     between two events. A ``limit`` of 0 means no limit.

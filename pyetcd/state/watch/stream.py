@@ -20,7 +20,7 @@ class WatchStream(ResponseStream):
     __slots__ = ("_hub", "_next_id")
 
     def __init__(self, hub: WatchHub, sink: ResponseSink) -> None:
-        super().__init__(sink, hub.on_failure)
+        super().__init__(sink, hub.budget, hub.on_failure, hub.rewind)
         self._hub = hub
         self._next_id = 0
         hub.stream_count += 1
@@ -103,16 +103,17 @@ class WatchStream(ResponseStream):
         for watcher in self.watchers.values():
             self._hub.remove(watcher)
         self.watchers.clear()
-        self.outbox.clear()
-        self.full = True
+        self.close_queue()
         self._hub.stream_count -= 1
 
     def drained(self) -> None:
-        """Resume the watchers that were paused while this stream was full.
+        """Send more responses. Call this method when the client has read what the sink had buffered.
 
-        Call this method when the client has read its backlog. The paused watchers then catch up from the history.
+        After the last waiting response, the paused watchers catch up from the history.
         """
-        self.full = False
+        self.unblock()
+        if self.full:
+            return
         self.unread_replies = 0
         victims, self.victims = self.victims, {}
         for watcher in victims:

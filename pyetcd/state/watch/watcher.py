@@ -5,6 +5,7 @@ A watcher moves through these states:
     State               Event                                   Next state
     UNSYNCED            the watcher catches up                  SYNCED
     SYNCED, UNSYNCED    the stream is full                      VICTIM
+    SYNCED, UNSYNCED    its unsent events are discarded         VICTIM
     VICTIM              the stream has drained                  UNSYNCED
     UNSYNCED            a revision that it needs is compacted   COMPACTED
     any                 the watcher is canceled                 CANCELED
@@ -30,6 +31,7 @@ from typing import Final, Protocol
 
 from pyetcd.state.mvcc.value_loader import ValueLoader
 from pyetcd.state.watch import responses
+from pyetcd.state.watch.backlog import SINK_BYTES, Backlog, Held, SendBudget
 from pyetcd.state.watch.responses import SharedEvent, id_field
 
 NO_PUT: Final = 0
@@ -46,6 +48,8 @@ BACKLOGGED_HIGH_WATER: Final = 64 << 10
 
 This limit is above the backlog size at which the stream is reported as drained.
 """
+JOINED_BYTES: Final = 2 << 20
+"""The size in bytes above which a response is sent in pieces, because copying it would block the event loop."""
 PIECE_BYTES: Final = 128 << 10
 """The approximate size of the pieces of a LargeResponse. A piece is copied if a fragment ends inside it."""
 
@@ -90,7 +94,9 @@ class ResponseStream:
     event (docs/protocol/watch.md#progress).
 
     Args:
+        budget: The member's limit on unsent responses.
         on_failure: A function that is called if queued responses cannot be sent.
+        rewind: A function that pauses a watcher at an earlier revision, because its events were discarded.
 
     Attributes:
         full: True while the client has too many unread responses. No events are queued until the client has read those
@@ -100,10 +106,34 @@ class ResponseStream:
             became full. The server uses this count to detect a client that keeps sending requests without reading.
     """
 
-    __slots__ = ("_on_failure", "full", "outbox", "sink", "unread_replies", "victims", "watchers")
+    __slots__ = (
+        "_backlog",
+        "_blocked_bytes",
+        "_budget",
+        "_is_closed",
+        "_on_failure",
+        "_rewind",
+        "full",
+        "outbox",
+        "sink",
+        "unread_replies",
+        "victims",
+        "watchers",
+    )  # fmt: skip
 
-    def __init__(self, sink: ResponseSink, on_failure: FailureCallback) -> None:
+    def __init__(
+        self,
+        sink: ResponseSink,
+        budget: SendBudget,
+        on_failure: FailureCallback,
+        rewind: Callable[[Watcher, int], object],
+    ) -> None:
         self._on_failure = on_failure
+        self._rewind = rewind
+        self._budget = budget
+        self._backlog = Backlog(budget)
+        self._blocked_bytes = 0  # the sink's pending bytes if they exceed SINK_BYTES, until the sink has drained
+        self._is_closed = False
         self.sink = sink
         self.watchers: dict[int, Watcher] = {}
         self.victims: dict[Watcher, None] = {}
@@ -115,58 +145,124 @@ class ResponseStream:
         """Send one response after all queued responses."""
         if self.outbox:
             self.outbox.append(body)
+        elif self._blocked_bytes:
+            self._backlog.add_small([body])
+            self._hand_over()
         else:
             self.sink.send(body)
             self._update_full()
         if self.full:
             self.unread_replies += 1
 
-    def queue_events(self, watcher: Watcher, header: bytes, events: Sequence[bytes]) -> int:
-        """Queue a response with ``events`` for the next flush(), and return the number of bytes queued.
+    def queue_events(self, watcher: Watcher, revision: int, header: bytes, events: Sequence[bytes]) -> int:
+        """Queue a response with ``events``, which begin at ``revision``, and return its size in bytes.
 
-        If the watcher has requested fragmentation, a large response is split into fragments.
+        A small response waits for the next flush(). A large response is sent now, and shares its memory with other
+        watchers. It is split into fragments if the watcher has requested fragmentation.
         """
-        watcher.progress_due = False
-        header += watcher.id_field
-        if watcher.fragment_limit:
-            bodies = list(responses.fragments(header, events, watcher.fragment_limit))
-            self.outbox += bodies
-            return sum(map(len, bodies))
-        body = header + (events[0] if len(events) == 1 else b"".join(events))
-        self.outbox.append(body)
-        return len(body)
+        size = len(header) + len(watcher.id_field) + sum(map(len, events))
+        if size > JOINED_BYTES or 0 < watcher.fragment_limit <= size:
+            self.send_large(watcher, revision, header, LargeResponse(events))
+        elif size > SINK_BYTES:
+            self.send_large(watcher, revision, header, LargeResponse([self._budget.join(events)]))
+        else:
+            watcher.progress_due = False
+            self.outbox.append(b"".join((header, watcher.id_field, *events)))
+        return size
 
-    def send_large(self, watcher: Watcher, header: bytes, response: LargeResponse) -> None:
-        """Send one response with very many events, after all queued responses.
+    def send_large(self, watcher: Watcher, revision: int, header: bytes, response: LargeResponse) -> None:
+        """Send one large response, whose events begin at ``revision``, after all queued responses.
 
         The response is split into fragments if the watcher has requested fragmentation.
         """
         self.flush()
         watcher.progress_due = False
-        header += watcher.id_field
-        for size, pieces in responses.fragment_pieces(
-            header, response.pieces, response.piece_ends, response.event_ends, watcher.fragment_limit
-        ):
-            if response.reader is not None and response.has_references:
-                self.sink.send_lazily(size, responses.with_previous_values(response.reader, pieces))
-            else:
-                self.sink.send_pieces(pieces)
-        self._update_full()
+        fragments = responses.fragment_pieces(
+            header + watcher.id_field, response.pieces, response.piece_ends, response.event_ends, watcher.fragment_limit
+        )
+        reader = response.reader if response.has_references else None
+        self._backlog.add_large(watcher.id, revision, list(fragments), reader)
+        self._hand_over()
 
     def flush(self) -> None:
         bodies = self.outbox
-        if bodies:
-            self.outbox = []
-            try:
-                self.sink.send_many(bodies)
+        if not bodies:
+            return
+        self.outbox = []
+        if self._blocked_bytes or (len(bodies) > 1 and sum(map(len, bodies)) > SINK_BYTES):
+            self._backlog.add_small(bodies)
+            self._hand_over()
+            return
+        try:
+            self.sink.send_many(bodies)
+            self._update_full()
+        except Exception as error:
+            self._on_failure([self], error)
+
+    def unblock(self) -> None:
+        """Send more of the backlog, because the sink has drained. A full stream stays full until its backlog is sent."""
+        self._set_blocked(0)
+        self._budget.waiting.pop(self._backlog, None)
+        was_full, self.full = self.full, False
+        self._hand_over()
+        self.full = self.full or (was_full and bool(self._backlog.items))
+
+    def close_queue(self) -> None:
+        self._is_closed = self.full = True
+        self.outbox.clear()
+        self._backlog.clear()
+        self._budget.waiting.pop(self._backlog, None)
+        self._set_blocked(0)
+
+    def _hand_over(self) -> None:
+        """Move responses from the backlog to the sink until the sink is blocked."""
+        backlog = self._backlog
+        try:
+            while backlog.items and not self._blocked_bytes:
+                self._send_held(backlog.pop())
                 self._update_full()
-            except Exception as error:
-                self._on_failure([self], error)
+        except Exception as error:
+            backlog.clear()
+            self._on_failure([self], error)
+        if backlog.items:
+            if backlog not in self._budget.waiting:
+                self._budget.waiting[backlog] = self._discard_backlog
+            self._update_full()
+
+    def _send_held(self, item: Held) -> None:
+        if item.bodies:
+            self.sink.send_many(item.bodies)
+        for size, pieces in item.fragments:
+            if item.reader is None:
+                self.sink.send_pieces(pieces)
+            else:
+                self.sink.send_lazily(size, responses.with_previous_values(item.reader, pieces))
+
+    def _discard_backlog(self) -> None:
+        """Free the events in the backlog, and pause their watchers at the first discarded revisions."""
+        self.flush()
+        self._budget.waiting.pop(self._backlog, None)
+        revisions, replies = self._backlog.discard_events()
+        self.full = True
+        for watch_id, revision in revisions.items():
+            self._rewind(self.watchers[watch_id], revision)
+        try:
+            if replies:
+                self.sink.send_many(replies)
+        except Exception as error:
+            self._on_failure([self], error)
 
     def _update_full(self) -> None:
         pending = self.sink.pending
+        if pending > SINK_BYTES and not self._is_closed:
+            self._set_blocked(pending)
+        pending += self._backlog.size
         if pending > HIGH_WATER or (pending > BACKLOGGED_HIGH_WATER and self.sink.backlogged):
             self.full = True
+
+    def _set_blocked(self, size: int) -> None:
+        self._budget.blocked_bytes += size - self._blocked_bytes
+        self._blocked_bytes = size
 
 
 FailureCallback = Callable[[Collection[ResponseStream], Exception], object]
@@ -317,3 +413,37 @@ class LargeResponse:
         joined = [b"".join(events[at : at + step]) for at in range(0, len(events), step)]
         self.pieces += joined
         self.piece_ends.extend(islice(accumulate(map(len, joined), initial=start), 1, None))
+
+
+class LargeResponses:
+    """Collects one very large revision for several watchers. Watchers with the same range and options share a response.
+
+    Attributes:
+        by_watcher: The response of each watcher that has events in the revision.
+    """
+
+    __slots__ = ("_by_request", "_new_reader", "by_watcher")
+
+    def __init__(self, new_reader: Callable[[], ValueLoader]) -> None:
+        self._new_reader = new_reader
+        self._by_request: dict[tuple[bytes, bytes | None, bool, bool, bool], LargeResponse] = {}
+        self.by_watcher: dict[Watcher, LargeResponse] = {}
+
+    def add(self, revision: int, wanted: dict[Watcher, list[SharedEvent]]) -> None:
+        """Add the next part of the revision. ``wanted`` has the events of each watcher."""
+        extended: set[LargeResponse] = set()
+        for watcher, events in wanted.items():
+            response = self.by_watcher.get(watcher)
+            if response is None:
+                request = watcher.key, watcher.end, watcher.prev_kv, watcher.no_put, watcher.no_delete
+                if request not in self._by_request:
+                    self._by_request[request] = LargeResponse(reader=self._new_reader())
+                response = self.by_watcher[watcher] = self._by_request[request]
+            if response not in extended:
+                extended.add(response)
+                response.add(watcher, revision, events)
+
+    def take(self) -> dict[Watcher, LargeResponse]:
+        """Return the responses, and start over."""
+        taken, self.by_watcher, self._by_request = self.by_watcher, {}, {}
+        return taken

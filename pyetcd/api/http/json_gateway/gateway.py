@@ -21,7 +21,7 @@ from pyetcd.api.http.json_gateway.request_body import (
     StreamBody,
     leave_unread,
 )
-from pyetcd.api.http.json_gateway.response_body import StreamResponder, UnaryResponder, send_error
+from pyetcd.api.http.json_gateway.response_body import SharedLines, StreamResponder, UnaryResponder, send_error
 from pyetcd.api.http.json_gateway.routes import Route, routes
 from pyetcd.api.http.json_gateway.statuses import StatusError
 from pyetcd.api.http.json_gateway.value_reader import Submit, ValueReader
@@ -67,6 +67,7 @@ class JSONGateway:
         self._values = ValueReader(max_receive, submit)
         self._traffic = traffic
         self._loop = loop
+        self._lines = SharedLines(loop.later)
         self._on_error = on_error
         self._has_leader = has_leader
         self._errors = V1_ERRORS if release.v1_gateway_errors else CURRENT_ERRORS
@@ -117,7 +118,7 @@ class JSONGateway:
         if method.kind is Kind.UNARY:
             responder = UnaryResponder(writer, route.response, self._loop.soon, trailers, self._errors)
         else:
-            responder = StreamResponder(writer, route.response, self._errors)
+            responder = StreamResponder(writer, route.response, self._errors, self._lines)
             trailers = False
         peer = str(writer.peer)  # drops the certificate's common name, which grants no permissions through the gateway
         call = GatewayCall(self._router.variant(fields, method), fields, peer, responder, self._traffic, self._on_error)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 
 from google.protobuf.message import DecodeError
@@ -12,6 +13,7 @@ from pyetcd.api.http.json_gateway.message_schema import MessageSchema
 from pyetcd.api.http.response_writer import Response, ResponseWriter
 from pyetcd.base.response_pause import Pause
 from pyetcd.transport.http2.grpc_method import Code
+from pyetcd.transport.http2.message_sender import LOW_WATER
 
 _GRPC_HEADERS = {"Grpc-Metadata-Content-Type": "application/grpc"}
 _TRAILER = "Grpc-Trailer-Content-Type"
@@ -21,6 +23,8 @@ _BURST = 256 * 1024
 """The number of bytes of JSON that are generated in one event loop iteration."""
 _BUFFER = 2048
 """The size of Go's chunk buffer. If a line fills the buffer, its newline is sent as a separate chunk."""
+_SHARED_LINES = 2  # with and without prev_kv
+_SHARED_SECONDS = 1.0
 
 Soon = Callable[[Callable[[], object]], object]
 
@@ -112,7 +116,7 @@ class ChunkSender:
         writer = self._writer
         writer.on_drain = None
         sent = 0
-        while not writer.pending and sent < _BURST and not writer.lost:
+        while writer.pending < LOW_WATER and sent < _BURST and not writer.lost:
             try:
                 piece = next(self._pieces, None)
             except Exception:
@@ -126,16 +130,48 @@ class ChunkSender:
                 return
             writer.write(piece)
             sent += len(piece)
-        if writer.pending:
+        if writer.pending >= LOW_WATER:  # HTTP/2 reports a drain only from this level.
             writer.on_drain = self.run
         elif not writer.lost:
             self._soon(self.run)
 
 
+class SharedLines:
+    """Remembers the JSON of the latest large messages for a moment, so that watchers of the same keys share one copy.
+
+    A line cannot be generated gradually instead, because clients such as etcd3gw expect it in one HTTP chunk.
+    """
+
+    def __init__(self, later: Callable[[float, Callable[[], object]], object]) -> None:
+        self._later = later
+        self._recent: deque[tuple[list[bytes], bytes]] = deque(maxlen=_SHARED_LINES)
+
+    def line(self, pieces: list[bytes], schema: MessageSchema) -> bytes:
+        for known, line in self._recent:
+            if known[-1] is pieces[-1] and known == pieces:
+                return line
+        line = _result_line(pieces, schema)
+        if not self._recent:
+            self._later(_SHARED_SECONDS, self._recent.clear)
+        self._recent.append((pieces, line))
+        return line
+
+
+def _result_line(pieces: Iterable[bytes], schema: MessageSchema) -> bytes:
+    return b'{"result":%s}' % STREAM.encode(b"".join(pieces), schema)
+
+
 class StreamResponder:
     """Writes the responses of a streaming call, one per line."""
 
-    def __init__(self, writer: ResponseWriter, schema: MessageSchema, errors: ErrorFormat = CURRENT_ERRORS) -> None:
+    def __init__(
+        self,
+        writer: ResponseWriter,
+        schema: MessageSchema,
+        errors: ErrorFormat = CURRENT_ERRORS,
+        shared: SharedLines | None = None,
+    ) -> None:
+        self._shared = shared
         self._errors = errors
         self._writer = writer
         self._schema = schema
@@ -152,7 +188,10 @@ class StreamResponder:
     def message(self, size: int, pieces: Iterable[bytes]) -> None:
         self._headers = _GRPC_HEADERS
         try:
-            line = b'{"result":%s}' % STREAM.encode(b"".join(pieces), self._schema)
+            if size > _LARGE and self._shared is not None and isinstance(pieces, list):
+                line = self._shared.line(pieces, self._schema)
+            else:
+                line = _result_line(pieces, self._schema)
         except DecodeError:
             self._writer.abort()
             return

@@ -26,6 +26,7 @@ from pyetcd.api.http.json_gateway.websocket_frames import (
     close_frame,
     close_response,
     frame,
+    frame_header,
 )
 from pyetcd.api.http.response_writer import (
     Request,
@@ -40,6 +41,7 @@ BeginCall = Callable[[Request, ResponseWriter], RequestBody | None]
 """Starts a call, or returns None if the request has been rejected."""
 _ACCEPT_KEY = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11"
 _BEARER = "Bearer"
+_COPIED_BYTES = 64 << 10  # A longer line is not copied, because other streams may share it.
 _COOKIE = re.compile(r"(?:^|;)\s*token=\"?([^;\"]*)")
 
 
@@ -182,9 +184,14 @@ class WebSocket:
         """Send each nonempty line of the data as one WebSocket message."""
         if self.lost:
             return
-        *lines, self._line = (self._line + piece).split(b"\n")
+        lines = piece.split(b"\n")
+        lines[0] = self._line + lines[0]  # copies nothing if a line and its newline arrive separately
+        self._line = lines.pop()
         for line in lines:
-            if line:
+            if len(line) > _COPIED_BYTES:
+                self._channel.write(frame_header(TEXT, len(line)))
+                self._channel.write(line)
+            elif line:
                 self._channel.write(frame(TEXT, line))
 
     def end(self, trailers: dict[str, str] | None = None) -> None:

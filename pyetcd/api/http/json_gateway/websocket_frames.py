@@ -24,12 +24,15 @@ class WebSocketError(Exception):
 
 def frame(kind: int, body: bytes) -> bytes:
     """Return one unfragmented WebSocket frame."""
-    size = len(body)
+    return frame_header(kind, len(body)) + body
+
+
+def frame_header(kind: int, size: int) -> bytes:
     if size < 126:
-        return struct.pack("!BB", 0x80 | kind, size) + body
+        return struct.pack("!BB", 0x80 | kind, size)
     if size < 1 << 16:
-        return struct.pack("!BBH", 0x80 | kind, 126, size) + body
-    return struct.pack("!BBQ", 0x80 | kind, 127, size) + body
+        return struct.pack("!BBH", 0x80 | kind, 126, size)
+    return struct.pack("!BBQ", 0x80 | kind, 127, size)
 
 
 def close_frame(code: int, text: str) -> bytes:
