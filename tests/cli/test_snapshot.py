@@ -7,7 +7,10 @@ import os
 import shutil
 import subprocess
 import sys
+from collections import Counter
+from contextlib import closing
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -15,14 +18,17 @@ from pyetcd.cli.snapshot import BAD_ARGUMENTS, FAILED, main
 from pyetcd.go_compat.sizes import human_bytes
 from pyetcd.server.bootstrap import identity
 from pyetcd.server.datadir import revision_bump
+from pyetcd.server.datadir.import_snapshot import write_snapshot
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.revision import main_key, pack, to_key
 from pyetcd.storage.bbolt.page import PAGE_SIZE, Row
+from pyetcd.storage.bbolt.reader import leaf_rows
 from pyetcd.storage.bbolt.writer import BboltImage
 from pyetcd.storage.data_directory import lock_directory
 from pyetcd.storage.rocksdb_backend import RocksBackend
 from pyetcd.storage.wal_reader import read_wal
 from tests.cli.snapshot_files import ME, image, restore, rows
+from tests.migrate.small_disk import SmallDisk
 from tests.servers import NotReady, Server, command_under_test
 from tests.upstream_tools import require_tool
 
@@ -235,6 +241,51 @@ def test_snapshot_status_fails_if_the_key_bucket_contains_a_malformed_revision(
     path.write_bytes(b"".join(made.pages()))
     assert main(["status", str(path)]) == FAILED
     assert f"bucket 'key': row {raw.hex()} is not a valid key revision" in capsys.readouterr().err
+
+
+def many_revisions(tmp_path, last=()):
+    data = {bucket: [] for bucket in Bucket}
+    data[Bucket.KEY] = [*((to_key(pack(main, 0)), b"\x0a\x01k" + bytes(100)) for main in range(2, 3002)), *last]
+    write_snapshot(tmp_path / "db", data.__getitem__)
+    return data[Bucket.KEY]
+
+
+@pytest.mark.parametrize("has_hard_links", [True, False])
+def test_restore_into_several_tables_decodes_each_revision_once(tmp_path, monkeypatch, has_hard_links):
+    expected, decoded = many_revisions(tmp_path), Counter()
+    monkeypatch.setattr("pyetcd.storage.rocksdb_ingestion.TABLE_BYTES", 1)
+    if not has_hard_links:
+        monkeypatch.setattr("os.link", Mock(side_effect=PermissionError))
+
+    def counted(*arguments):
+        found = leaf_rows(*arguments)
+        decoded.update(key for key, _ in found)
+        return found
+
+    monkeypatch.setattr("pyetcd.storage.bbolt.reader.leaf_rows", counted)
+    assert restore(tmp_path / "db", tmp_path / "data") == 0
+    assert {decoded[key] for key, _ in expected[:-100]} == {1}  # The last page also gives the revision.
+    assert state(tmp_path / "data")[Bucket.KEY] == expected
+    assert not list((tmp_path / "data").rglob("ingested*"))
+
+
+def test_restore_leaves_no_directory_if_a_revision_after_the_first_tables_is_malformed(tmp_path, monkeypatch, capsys):
+    many_revisions(tmp_path, [(to_key(pack(4000, 0)), b"noise")])
+    monkeypatch.setattr("pyetcd.storage.rocksdb_ingestion.TABLE_BYTES", 1)
+    assert restore(tmp_path / "db", tmp_path / "data") == FAILED
+    assert "is not a valid key revision" in capsys.readouterr().err
+    assert not (tmp_path / "data").exists()
+
+
+@pytest.mark.all
+def test_restore_leaves_no_directory_if_the_disk_fills_during_the_copy(tmp_path, capsys):
+    data = {bucket: [] for bucket in Bucket}
+    data[Bucket.KEY] = [(to_key(pack(main, 0)), b"\x0a\x01k" + bytes(100_000)) for main in range(2, 40)]
+    write_snapshot(tmp_path / "db", data.__getitem__)
+    with closing(SmallDisk(tmp_path / "disk", 2)) as disk:
+        assert restore(tmp_path / "db", disk.path / "data") == FAILED
+        assert "No space left on device" in capsys.readouterr().err
+        assert not list(disk.path.iterdir())
 
 
 def test_status_and_restore_commands_fail_when_the_snapshot_file_is_missing(

@@ -75,6 +75,7 @@ INDETERMINATE_ERRORS = (
 TIMED_OUT = tuple(status(error)[1] for error in (Timeout(), ConnectionLost()))
 NOT_PROPOSED = tuple(status(error)[1] for error in (NoLeader(), TooManyRequests()))
 UNREAD_BYTES = 1 << 30  # above every flow control limit
+BLOCKED_BYTES = 100_000  # between backlog.SINK_BYTES and watcher.HIGH_WATER
 INDETERMINATE_MESSAGES = (
     CONNECTION_LOST,
     *TIMED_OUT,
@@ -114,14 +115,16 @@ class Call(RecordedCall):
 
     def set_reading(self, is_reading: bool) -> None:
         """Open or close the flow control window."""
-        was_blocked = self.backlogged
-        self.backlogged, self.pending = not is_reading, 0 if is_reading else UNREAD_BYTES
+        was_blocked = self.pending > 0
+        # In every second millisecond, the stream is only blocked, so that its responses wait in the member's backlog.
+        self.backlogged = not is_reading and int(self.client.node.clock.time * 1000) % 2 == 0
+        self.pending = 0 if is_reading else UNREAD_BYTES if self.backlogged else BLOCKED_BYTES
         if was_blocked and is_reading and self.open and self.on_drain is not None:
             self.on_drain()
 
     def reply_lazily(self, size: int, pieces: Iterator[bytes]) -> None:
         """Read the response later, when the store may have changed."""
-        self.client.node.loop.later(0.5 if self.backlogged else 0.01, partial(super().reply_lazily, size, pieces))
+        self.client.node.loop.later(0.5 if self.pending else 0.01, partial(super().reply_lazily, size, pieces))
 
     def drop_connection(self) -> None:
         self.fail(Code.UNAVAILABLE, CONNECTION_LOST)

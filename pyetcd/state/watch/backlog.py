@@ -23,7 +23,7 @@ SINK_BYTES: Final = 64 << 10
 BUDGET_BYTES: Final = 16 << 20
 """The maximum size of all backlogs together. A single backlog may be larger."""
 BLOCKED_BYTES: Final = 8 << 20
-"""The number of unsent bytes in the transports of all blocked streams above which history scans send small responses."""
+"""The unsent bytes in the transports of all blocked streams above which history scans send small responses."""
 RESPONSE_OVERHEAD: Final = 48  # the memory of a bytes object and its list item
 _RECENT_JOINS: Final = 4
 
@@ -91,7 +91,7 @@ class Backlog:
         self._grow(-self.size)
 
     def discard_events(self) -> tuple[dict[int, int], list[bytes]]:
-        """Empty the backlog. Return the first discarded revision by watch ID, and the responses that must still be sent.
+        """Empty the backlog. Return the first discarded revision by watch ID, and the responses that must remain.
 
         A progress notification after a discarded event is discarded too, because it would claim that event.
         """

@@ -200,7 +200,7 @@ class ResponseStream:
             self._on_failure([self], error)
 
     def unblock(self) -> None:
-        """Send more of the backlog, because the sink has drained. A full stream stays full until its backlog is sent."""
+        """Send more of the backlog after the sink has drained. A full stream stays full until all of it is sent."""
         self._set_blocked(0)
         self._budget.waiting.pop(self._backlog, None)
         was_full, self.full = self.full, False
@@ -256,7 +256,8 @@ class ResponseStream:
         pending = self.sink.pending
         if pending > SINK_BYTES and not self._is_closed:
             self._set_blocked(pending)
-        pending += self._backlog.size
+        if self._blocked_bytes:  # Otherwise, no drain would follow.
+            pending += self._backlog.size
         if pending > HIGH_WATER or (pending > BACKLOGGED_HIGH_WATER and self.sink.backlogged):
             self.full = True
 

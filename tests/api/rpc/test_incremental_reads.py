@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from pyetcd.api.rpc.range_stream import range_stream
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.api.rpc.auth_setup import AuthCall, AuthWorld
 
@@ -109,3 +110,17 @@ def test_compaction_finishes_after_the_running_reads_complete_or_are_canceled(wo
     calls[1].reset()
     world.elapse(10)
     assert store.compaction is None and [call.status for call in calls] == [(0, ""), None, (0, "")]
+
+
+def test_streamed_list_waits_for_a_stalled_client_after_one_large_chunk(world):
+    for number in range(100):
+        world.member.store.put(b"large%03d" % number, bytes(20_000))
+    call = AuthCall(rpc.RangeStreamResponse)
+    call.reading = False
+    range_stream(world.guard, call, Range(key=b"large", range_end=b"m").SerializeToString())
+    world.world.settle()
+    assert len(call.sent) == 1
+    call.reading, call.pending = True, 0
+    call.on_drain()
+    world.world.settle()
+    assert sum(len(each.range_response.kvs) for each in call.sent) == 100 and call.status == (0, "")

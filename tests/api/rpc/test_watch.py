@@ -70,10 +70,9 @@ def test_backlogged_watch_stream_resumes_within_10_ms_after_its_send_buffer_drai
     call.reading = False
     for _ in range(4):
         served.put(b"k", b"v" * 1_000_000)
-    assert len(call.take()) == 1 + 3
-    call.pending = 0
-    call.backlogged = False
+    call.reading, call.pending = True, 0
     call.on_drain()
+    assert len(call.take()) == 1 + 3
     served.world.loop.advance(0.011)
     assert [r.events[0].kv.mod_revision for r in call.take()] == [5]
 

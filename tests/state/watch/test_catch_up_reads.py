@@ -192,8 +192,10 @@ def test_watchers_that_share_a_slow_stream_receive_all_events_that_were_read_bef
     for number in range(10):
         world.stream.create(b"%d" % number, start_revision=1)
     world.sync()
+    assert world.sink.pending + world.hub.budget.held_bytes < history_scan.BATCH_BYTES + history_scan.SLICE_BYTES
+    world.sink.reading, world.sink.pending = True, 0
+    world.stream.drained()
     assert {response.watch_id for response in world.sink.take() if response.events} == set(range(10))
-    assert world.sink.pending < history_scan.BATCH_BYTES + history_scan.SLICE_BYTES
 
 
 def test_stream_of_a_backlogged_connection_receives_no_events_after_it_has_filled():
@@ -258,8 +260,10 @@ def test_slow_client_pauses_the_scan_before_it_reads_events_that_it_cannot_send(
     with counted_reads() as reads:
         for _ in range(10):
             world.sync()
-            assert world.sink.pending < history_scan.BATCH_BYTES + history_scan.SLICE_BYTES
-            world.sink.pending = 0
-            world.stream.drained()
+            unsent = world.sink.pending + world.hub.budget.held_bytes
+            assert unsent < history_scan.BATCH_BYTES + history_scan.SLICE_BYTES
+            while world.sink.pending:
+                world.sink.pending = 0
+                world.stream.drained()
     assert sum(len(response.events) for response in world.sink.take()) == 4000 * watchers
     assert reads.total() <= 4010  # A scan looks one row ahead.

@@ -105,10 +105,9 @@ def test_response_is_fragmented_as_in_etcd(sizes: list[int], limit: int, id: int
     response = WatchResponse(header=header(5), watch_id=id, events=[Event(kv=kv) for kv in kvs])
     events = [WatchResponse(events=[each]).SerializeToString() for each in response.events]
     head = revision_header(5) + responses.id_field(id)
-    pieces = list(responses.fragments(head, events, limit))
-    assert pieces == [piece.SerializeToString() for piece in official_fragments(response, limit)]
+    pieces = [piece.SerializeToString() for piece in official_fragments(response, limit)]
     ends = list(accumulate(map(len, events)))
-    for step in (2, 5, 12):
+    for step in (1, 2, 5, 12):
         joined = [b"".join(events[at : at + step]) for at in range(0, len(events), step)]
         found = responses.fragment_pieces(head, joined, list(accumulate(map(len, joined))), ends, limit)
         assert [(size, b"".join(parts)) for size, parts in found] == [(len(each), each) for each in pieces]

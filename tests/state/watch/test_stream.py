@@ -360,6 +360,12 @@ def stalled(world: World) -> None:
     world.said()
 
 
+def read_backlog(world: World) -> None:
+    world.sink.reading, world.sink.pending = True, 0
+    world.stream.drained()
+    world.said()
+
+
 def test_stream_with_a_full_send_buffer_pauses_and_later_catches_up() -> None:
     world = World()
     stalled(world)
@@ -369,8 +375,7 @@ def test_stream_with_a_full_send_buffer_pauses_and_later_catches_up() -> None:
     assert world.said() == [] and world.sink.pending == pending < HIGH_WATER + 200_000
     world.sync()
     assert world.said() == []
-    world.sink.pending = 0
-    world.stream.drained()
+    read_backlog(world)
     world.sync()
     assert world.said() == [(0, " ".join(str(before + i) for i in range(1, 11)), before + 10)]
     world.put()
@@ -392,8 +397,7 @@ def test_stalled_watcher_is_canceled_when_its_unsent_revisions_are_compacted() -
     for _ in range(5):
         world.put()
     world.compact(world.store.revision)
-    world.sink.pending = 0
-    world.stream.drained()
+    read_backlog(world)
     world.sync()
     assert world.said() == [(0, f"canceled compact={world.store.revision}", 0)]
 
