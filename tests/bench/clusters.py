@@ -205,7 +205,7 @@ def report(results: Results, runs: int) -> str:
     return "\n".join((f"Machine: {machine()}.\n", METHOD.format(runs=runs), table.work_table(rows)))
 
 
-def page_tables(results: Results, keys: int) -> str:
+def page_tables(results: Results, keys: int, runs: int) -> str:
     tables = {
         "CPU time per request (µs)": [table.Line(row.work, results[name], "cpu_us") for name, row in ROWS.items()],
         "Puts from 100 clients": [
@@ -214,7 +214,7 @@ def page_tables(results: Results, keys: int) -> str:
             table.Line("Memory (MiB)", results["put-100"], "memory", 1 / table.MIB),
         ],
         "Longest write outage (ms)": [table.Line(name, results[name], "gap") for name in EVENTS],
-        f"{LEARNER} a cluster with {keys:,} keys": [
+        f"{LEARNER} a cluster with {keys:,} keys ({'one run' if runs == 1 else f'median of {runs} runs'})": [
             table.Line("Time to catch up (s)", results[LEARNER], "seconds"),
             table.Line("p99 latency of requests to the leader (ms)", results[LEARNER], "p99"),
         ],
@@ -238,7 +238,7 @@ def main() -> int:
                 run_once(results, side, Path(directory), scale)
             with tempfile.TemporaryDirectory(dir=ROOT / "build") as directory:
                 run_learner(results, side, Path(directory), options.keys // scale)
-    text = page_tables(results, options.keys // scale)
+    text = page_tables(results, options.keys // scale, runs)
     print(report(results, runs), text, sep="\n")
     if not options.quick:
         rewrite(options.write, "make bench-cluster", text)
