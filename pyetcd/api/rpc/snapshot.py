@@ -122,14 +122,13 @@ def blobs(pieces: Iterator[bytes]) -> Iterator[bytes]:
     waiting: list[bytes] = []
     size = 0
     for piece in pieces:
-        waiting.append(piece)
-        size += len(piece)
-        if size >= BLOB_BYTES:
-            joined = b"".join(waiting)
-            size %= BLOB_BYTES
-            for at in range(0, len(joined) - size, BLOB_BYTES):
-                yield joined[at : at + BLOB_BYTES]
-            waiting = [joined[len(joined) - size :]]
+        at = 0
+        while size + len(piece) - at >= BLOB_BYTES:  # A large piece is not copied as a whole.
+            end = at + BLOB_BYTES - size
+            yield b"".join([*waiting, piece[at:end]])
+            waiting, size, at = [], 0, end
+        waiting.append(piece[at:])
+        size += len(piece) - at
     if size:
         yield b"".join(waiting)
 

@@ -52,3 +52,12 @@ def test_a_transaction_that_ends_between_two_keys_is_rejected():
     pair = rpc.RangeResponse(kvs=[{"key": b"k", "value": bytes(8000)}]).ByteSize()
     with pytest.raises(ValueError, match="truncated"):
         list(UNARY.encode_chunks([large_nested_range()[:-pair]], TXN))
+
+
+@pytest.mark.parametrize("size", [500_000, 500_001, 500_002])
+def test_a_large_value_is_converted_in_small_chunks(size):
+    pair = {"key": b"k", "version": 3, "value": random.Random(size).randbytes(size), "lease": -5}
+    body = rpc.TxnResponse(responses=[{"response_range": {"kvs": [pair, pair], "count": 2}}]).SerializeToString()
+    chunks = list(UNARY.encode_chunks([body], TXN))
+    assert b"".join(chunks) == UNARY.encode(body, TXN)
+    assert max(map(len, chunks)) < 3 * PIECE_BYTES

@@ -13,7 +13,7 @@ import base64
 import re
 from collections.abc import Callable, Iterable, Iterator
 from enum import Enum, auto
-from typing import Any
+from typing import Any, NamedTuple
 
 from pyetcd.api.http.json_gateway.message_schema import Field, MessageSchema
 from pyetcd.base.response_pause import Pause
@@ -143,10 +143,15 @@ class Encoder:
             field, value = item
             if value is _Nested.END:
                 out.append(_closing(last))
+            elif isinstance(value, _Slice):
+                out.append(base64.b64encode(value.data) + b'"' * value.is_last)
+                gathered += len(value.data)
             else:
                 out.append(self._opening(last, field))
                 if value is _Nested.START:
                     out.append(b"{")
+                elif value is _Nested.BYTES:
+                    out.append(b'"')
                 else:
                     self._item_writer(field)(value, out)
             last = None if value is _Nested.START else field
@@ -174,10 +179,18 @@ class Encoder:
 
 
 class _Nested(Enum):
-    """The bounds of a nested message that is converted one field at a time."""
+    """The bounds of a nested message that is converted one field at a time, and the start of a long bytes field."""
 
     START = auto()
     END = auto()
+    BYTES = auto()
+
+
+class _Slice(NamedTuple):
+    """A part of a long bytes field. Only the last part needs Base64 padding."""
+
+    data: bytes
+    is_last: bool
 
 
 def _closing(last: Field | None) -> bytes:
@@ -187,31 +200,51 @@ def _closing(last: Field | None) -> bytes:
 def _fields(body: Iterable[bytes], schema: MessageSchema) -> Iterator[tuple[Field, Any] | Pause]:
     """Yield each field of the encoded protobuf message in ``body``, together with the field's value.
 
-    The value of a nested message is its encoded bytes. A large message that contains further messages, such as a
-    range response in a transaction, is yielded as START, its own fields and END instead. Raises ValueError if the
-    message is truncated.
+    The value of a nested message is its encoded bytes. A large message, such as a range response in a transaction,
+    is yielded as START, its own fields and END instead. A long bytes field is yielded as BYTES and its slices. Raises
+    ValueError if the message is truncated.
     """
     buffer = bytearray()
     offset = 0  # the position of the buffer in the message
     unfinished: list[tuple[MessageSchema, Field, int]] = []  # the parent, the field and the end position
-    for piece in body:
+    field, unread = schema.fields[0], 0  # the latest field, and its rest if it is a long bytes field
+    for piece in _short_pieces(body):
         if isinstance(piece, Pause):
             yield piece
         buffer += piece
         at = 0
-        while (found := _next_field(buffer, at, schema)) is not None:
-            field, value, at, size = found
-            yield field, value
-            if value is _Nested.START:
-                unfinished.append((schema, field, offset + at + size))
-                schema = field.message
+        while True:
+            if unread:
+                size = unread if len(buffer) - at >= unread else (len(buffer) - at) // 3 * 3
+                if not size:
+                    break
+                at, unread = at + size, unread - size
+                yield field, _Slice(bytes(buffer[at - size : at]), not unread)
+            elif (found := _next_field(buffer, at, schema)) is not None:
+                field, value, at, size = found
+                yield field, value
+                if value is _Nested.START:
+                    unfinished.append((schema, field, offset + at + size))
+                    schema = field.message
+                elif value is _Nested.BYTES:
+                    unread = size
+            else:
+                break
             while unfinished and unfinished[-1][2] == offset + at:
                 schema, field, _ = unfinished.pop()
                 yield field, _Nested.END
         del buffer[:at]
         offset += at
-    if buffer or unfinished:
+    if buffer or unfinished or unread:
         raise ValueError("cannot encode a truncated protobuf message as JSON")
+
+
+def _short_pieces(body: Iterable[bytes]) -> Iterator[bytes]:
+    for piece in body:
+        if len(piece) <= PIECE_BYTES:
+            yield piece
+        else:
+            yield from (piece[at : at + PIECE_BYTES] for at in range(0, len(piece), PIECE_BYTES))
 
 
 def _next_field(buffer: bytearray, at: int, schema: MessageSchema) -> tuple[Field, Any, int, int] | None:
@@ -231,8 +264,8 @@ def _next_field(buffer: bytearray, at: int, schema: MessageSchema) -> tuple[Fiel
         if field.kind not in ("uint64", "uint32") and value >> 63:
             value -= 1 << 64
         return field, value, end, 0
-    if value > PIECE_BYTES and field.kind == "message" and any(each.kind == "message" for each in field.message.fields):
-        return field, _Nested.START, end, value
+    if value > PIECE_BYTES and field.kind in ("message", "bytes"):
+        return field, _Nested.START if field.kind == "message" else _Nested.BYTES, end, value
     if len(buffer) < end + value:
         return None
     content = bytes(memoryview(buffer)[end : end + value])
