@@ -4,16 +4,14 @@ from __future__ import annotations
 
 import argparse
 import json
-import signal
 import sys
 from collections.abc import Callable, Sequence
-from types import FrameType
-from typing import NoReturn
 
 from pyetcd.cli.backup.flags import build_backup_parser
 from pyetcd.cli.backup.partial_recovery_flags import usage_problem
 from pyetcd.command_line.parser import CommandParser
 from pyetcd.command_line.plurals import pluralize
+from pyetcd.command_line.termination import exit_on_termination
 
 FAILED = 1
 
@@ -34,23 +32,13 @@ def main(argv: Sequence[str]) -> int:
     from pyetcd.remote_cluster.errors import ClusterError
     from pyetcd.storage.bbolt.reader import CorruptBboltFile
 
-    for number in (signal.SIGTERM, signal.SIGHUP):  # `run` and `serve` install their own handlers later.
-        if signal.getsignal(number) is not signal.SIG_IGN:
-            signal.signal(number, _exit_on_signal)
+    exit_on_termination()  # `run` and `serve` install their own handlers later.
     try:
         run: Callable[[argparse.Namespace], int] = args.run
         return run(args)
     except (BackupError, ClusterError, CorruptBboltFile) as error:
         print(f"Error: {error}", file=sys.stderr)
         return FAILED
-
-
-def _exit_on_signal(number: int, _: FrameType | None) -> NoReturn:
-    """Handle a signal by raising SystemExit, so that cleanup code runs and removes partially written files.
-
-    The exit status is 128 plus the signal number, as a shell reports for a process that a signal has killed.
-    """
-    sys.exit(128 + number)
 
 
 def build_parser() -> CommandParser:
