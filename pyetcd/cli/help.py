@@ -12,7 +12,6 @@ from pyetcd.command_line.parser import CommandParser
 
 OVERVIEW = """\
 Usage: pyetcd [FLAGS] | pyetcd COMMAND [ARGUMENTS]
-
 Main uses:
   Run a server for etcdctl   pyetcd --data-dir demo.etcd
   Test with Kubernetes       pyetcd test-server --kubernetes, or pytest
