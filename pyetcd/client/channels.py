@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import sys
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -140,7 +141,7 @@ def to_call_failed(status: Status, target: Target, places: Places) -> CallFailed
     if code == UNKNOWN and text.startswith(UNANSWERED):  # ``etcd grpc-proxy`` keeps the message, but not the code
         code = UNAVAILABLE
     if text.startswith(CONNECT_FAILURES):
-        reason = REASON_PREFIX.sub("", text) + places.hint(target.endpoint, text)
+        reason = REASON_PREFIX.sub("", text).removesuffix(".") + places.hint(target.endpoint, text)
         return NotSent(code, f"{target.endpoint} cannot be reached: {reason}")
     if code == DEADLINE_EXCEEDED and "context" not in text:
         return CallFailed(code, f"{target.endpoint} did not respond within {target.timeout or 0:.3g} s")
@@ -166,4 +167,6 @@ def metadata(target: Target) -> Iterable[tuple[str, str]]:
 
 def client_closed_error() -> ClientClosed:
     """Return the exception to raise when a request is made on a closed client."""
+    if sys.is_finalizing():
+        return ClientClosed("the client is closed, because the interpreter is exiting. Use atexit instead of __del__")
     return ClientClosed("the client is closed")

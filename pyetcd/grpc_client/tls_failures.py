@@ -75,4 +75,5 @@ def _validity_problem(certificate: str | Path) -> str:
 def _parse_time(text: str) -> datetime:
     """Parse a time of RFC 5280, in which a year from 1950 to 2049 has only two digits."""
     century = "" if len(text) > len("YYMMDDHHMMSSZ") else "19" if text >= "50" else "20"
-    return datetime.strptime(century + text, "%Y%m%d%H%M%S%z")
+    text = century + text
+    return datetime.fromisoformat(f"{text[:8]}T{text[8:]}")  # strptime imports a module, which fails at exit.
