@@ -12,6 +12,7 @@ BASE_VERSION, NEW_VERSION = "1.37", "1.38"
 VERSIONS = (BASE_VERSION, NEW_VERSION)
 NEW_GUARANTEE_SUFFIX = "_1_38"
 """Marks a guarantee that only the requests of the new version have violated."""
+NEWER = "newer than the baseline"
 
 
 class Effect(enum.Enum):
@@ -33,6 +34,7 @@ class Effect(enum.Enum):
     WRONG_LEASE = "objects with a TTL, such as Events, can expire at the wrong time"
     WRONG_PROGRESS = "progress notifications are wrong or missing, so the watch cache can be outdated or repeat events"
     NO_FUTURE_WATCH = "a watch at a future revision is canceled instead of waiting"
+    REVISION_GAPS = "revisions have gaps, which the API server tolerates"
     KEPT_HISTORY = "a list or watch at a compacted revision succeeds, which is harmless because its data was correct"
 
 
@@ -71,17 +73,26 @@ def worst(findings: Sequence[Finding], version: str = NEW_VERSION) -> Finding | 
 
 
 def version_verdicts(
-    findings: Sequence[Finding], tested: Collection[str], has_compaction: bool, accepted: Sequence[Finding] = ()
+    findings: Sequence[Finding],
+    tested: Collection[str],
+    has_compaction: bool,
+    accepted: Sequence[Finding] = (),
+    warnings: Sequence[Finding] = (),
+    has_stopped: bool = False,
 ) -> dict[str, str]:
-    """Return the worst effect for each version. A baseline has accepted the findings in ``accepted``."""
+    """Return the worst effect for each version. The findings in ``accepted`` and ``warnings`` do not fail the run."""
     verdicts = {}
     for version in VERSIONS:
-        failed, overall = worst(findings, version), worst([*findings, *accepted], version)
-        parts = [f"{failed.effect.value} ({failed.where})"] if failed else []
-        if overall and overall != failed:
-            parts.append(f"{overall.effect.value} ({overall.where}, accepted by the baseline)")
-        clean = "no difference found" + ("" if has_compaction else ", but compaction was not tested")
-        verdicts[version] = "; ".join(parts) or (clean if version in tested else "not tested")
+        parts, shown = [], list[Finding]()
+        for group, note in ((findings, ""), (warnings, f", {NEWER}"), (accepted, ", accepted by the baseline")):
+            if (found := worst([*shown, *group], version)) and found not in shown:
+                shown.append(found)
+                parts.append(f"{found.effect.value} ({found.where}{note})")
+        limits = ["the run stopped early"] * has_stopped + ["compaction was not tested"] * (not has_compaction)
+        text, link = "; ".join(parts), "; "
+        if not parts:
+            text, link = ("no difference found", ", but ") if version in tested else ("not tested", "; ")
+        verdicts[version] = text + link * bool(limits) + " and ".join(limits)
     return verdicts
 
 

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import argparse
 import shlex
-from collections.abc import Callable, Generator, Iterator, Sequence
+import threading
+from collections import Counter
+from collections.abc import Callable, Generator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from pathlib import Path
@@ -15,37 +17,39 @@ from pyetcd.grpc_client.credentials import BadCertificate
 from rich.console import Console
 from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeElapsedColumn
 
+from .additions import Addition
 from .baseline import Baseline, describe_accepted, describe_fixed
 from .case_format.case import Case
 from .case_format.case_files import CASES, load_all, matches
 from .case_format.parse import CaseError
 from .differential.command import duel
 from .execution.accepted_differences import (
-    ALL_FIELDS,
     FULL_PROFILE,
     KUBERNETES_PROFILE,
-    NEW_KUBERNETES,
+    MARKERS,
     has_differences,
-    is_old_baseline,
     release_baseline,
     remove_accepted,
     requires_full_profile,
 )
 from .execution.kubernetes_requests_only import version_warning
+from .execution.newer_findings import take_newer_findings
 from .execution.record_expected import RELEASE
 from .execution.record_expected import record as record_case
+from .execution.run_progress import RunProgress
 from .execution.runner import CaseResult, run_case
 from .fault_injection.command import hunt
 from .generated.runner import SequenceRunner
 from .generated.sequences import GeneratedCase, generated_cases
 from .initial_revision import START_CASE, first_write_violations, initial_violations
-from .kubernetes_versions import version_lines
+from .kubernetes_versions import NEWER, version_lines
 from .report import Report, write_html, write_json, write_junit
 from .report.causes import by_cause, describe_cause
 from .report.write_reports import check_reports_writable, write_reports
-from .skip_reasons import INVALID_START, OLD_BASELINE
+from .skip_reasons import INVALID_START
 from .stress.as_case import STRESS_CASE, run_stress_case
 from .stress.command import stress
+from .targets.interrupts import uninterrupted
 from .targets.target import (
     ManagedTarget,
     RemoteTarget,
@@ -59,9 +63,6 @@ from .terminal import terminal
 from .wire.client import connect
 from .wire.probe_endpoint import ONLY_KUBERNETES, CannotTest, probe, serves_only_kubernetes
 
-MAX_UNRESPONSIVE_CASES = 3
-"""A run is aborted after this many consecutive cases without any response."""
-
 __all__ = ["BadCertificate", "CaseError", "duel", "hunt", "record", "run", "stress"]
 
 
@@ -69,106 +70,119 @@ def run(arguments: argparse.Namespace) -> int:
     """Run the test cases against the server, report the results, and return the exit status.
 
     The exit status is 0 if all responses match, and 1 if a response differs. If no case could run, the function raises
-    CannotTest, which results in exit status 2.
+    CannotTest, which results in exit status 2. An exception that stops the run is raised after the reports are written.
     """
     more = [] if arguments.cases else [*generated_cases(arguments.seed), STRESS_CASE]
     cases = _cases(arguments, more)
     check_reports_writable(arguments, "write_baseline")
     target, version, wrong_start = _target(arguments)
-    console = terminal()
-    with restore_external_servers(target), closing(SequenceRunner(target, arguments.kubernetes)) as sequences:
-        release = Baseline(release_baseline(version) if arguments.own_release else ())
-        is_known = arguments.write_baseline or any(
-            each.where.startswith(START_CASE.name) for each in arguments.baseline
-        )
-        if wrong_start and not (target.managed or is_known):
-            results = [CaseResult(case, skip_reason=INVALID_START) for case in cases]
-        else:
-            results = _run_all(arguments, cases, target, sequences)
-        if wrong := wrong_start | (first_write_violations(target) if _checks_all_fields(arguments) else {}):
-            results.insert(0, CaseResult(START_CASE, violations=wrong, is_checked=dict.fromkeys(wrong, True)))
-        report = Report(arguments.title or target.name, version, results, arguments.kubernetes, _command(arguments))
-        _apply_baselines(arguments, report, release)
-        sequences.minimize(results)
+    release = Baseline(release_baseline(version) if arguments.own_release else ())
+    report = Report(arguments.title or target.name, version, [], arguments.kubernetes, _command(arguments))
     report.unselected = len(list(Path(arguments.cases or CASES).rglob("*.txt"))) + len(more) - len(cases)
-    if isinstance(target, RemoteTarget) and target.external:
-        report.may_be_proxy = target.external.preflight.may_be_proxy
-    write_reports(arguments, report, json=write_json, junit=write_junit, html=write_html)
-    _print_differences(console, results)
-    if arguments.kubernetes and (warning := version_warning(version)):
-        console.print(warning)
-    elif version.startswith(("3.5.", "3.6.")) and not (report.same or arguments.own_release or arguments.kubernetes):
-        console.print(f"To accept the behavior of upstream etcd {version[:3]}, pass --own-release.")
-    for case, effect, command in report.kubernetes_effects():
-        console.print(f"{case}: {effect}\n  {command}")
-    entries = [*describe_accepted(report.accepted_entries), *map(describe_fixed, report.fixed)]
-    console.print("\n".join([*entries, report.summary(), *report.skip_messages()]))
-    if not (report.compared_steps or report.is_checked):
+    if isinstance(target, RemoteTarget):
+        report.needs_dedicated_cluster = not target.is_dedicated
+    progress = RunProgress(cases)
+    is_known = arguments.write_baseline or any(each.where.startswith(START_CASE.name) for each in arguments.baseline)
+    try:
+        with restore_external_servers(target), closing(SequenceRunner(target, arguments.kubernetes)) as sequences:
+            try:
+                if wrong_start and not (target.managed or is_known):
+                    for case in cases:
+                        progress.add(CaseResult(case, skip_reason=INVALID_START))
+                else:
+                    _run_all(arguments, cases, target, sequences, progress)
+            except BaseException as error:
+                progress.stop(error)
+                raise
+            finally:
+                with uninterrupted():
+                    report.results = progress.results
+                    if wrong := wrong_start | first_write_violations(target):
+                        start = CaseResult(START_CASE, violations=wrong, is_checked=dict.fromkeys(wrong, True))
+                        report.results.insert(0, start)
+                    _apply_baselines(arguments, report, release, target)
+            sequences.minimize(report.results)
+    except BaseException as error:
+        with uninterrupted():
+            if not report.stopped_at:
+                progress.stop(error)
+                report.results.append(progress.results[-1])
+            _write_results(arguments, report)
+        raise
+    with uninterrupted():
+        _write_results(arguments, report)
+    if not report.has_results:
         raise CannotTest("no case could run on this server: " + report.first_reason())
-    console.print("\n".join([*version_lines(report.kubernetes_verdicts()), report.verdict()]))
     return 0 if report.same else 1
 
 
-def _apply_baselines(arguments: argparse.Namespace, report: Report, release: Baseline) -> None:
+def _write_results(arguments: argparse.Namespace, report: Report) -> None:
+    console, version = terminal(), report.version
+    try:
+        write_reports(arguments, report, json=write_json, junit=write_junit, html=write_html)
+    finally:
+        _print_differences(console, report.warnings, f"Warning ({NEWER}): ")
+        _print_differences(console, report.results)
+        if arguments.kubernetes and (warning := version_warning(version)):
+            console.print(warning)
+        elif (
+            version.startswith(("3.5.", "3.6."))
+            and report.failures
+            and not (arguments.own_release or report.kubernetes)
+        ):
+            console.print(f"To accept the behavior of upstream etcd {version[:3]}, pass --own-release.")
+        for case, effect, command in report.kubernetes_effects():
+            console.print(f"{case}: {effect}\n  {command}")
+        entries = [*describe_accepted(report.accepted_entries), *map(describe_fixed, report.fixed)]
+        console.print("\n".join([*entries, report.summary(), *report.skip_messages()]))
+        if report.has_results or report.stopped_at:
+            console.print("\n".join([*version_lines(report.kubernetes_verdicts()), report.verdict()]))
+
+
+def _apply_baselines(arguments: argparse.Namespace, report: Report, release: Baseline, target: Target) -> None:
     if release.entries:
         remove_accepted(report.results, release)
         report.reference = f"etcd {RELEASES[report.version[:3]].version}"
     baseline = Baseline([*arguments.baseline, KUBERNETES_PROFILE if arguments.kubernetes else FULL_PROFILE])
-    report.has_old_baseline = _has_old_baseline(arguments)
+    if not (arguments.baseline and arguments.only):  # An update of some cases leaves the others as old as they were.
+        baseline.entries.add(MARKERS[Addition.RESTARTS])
     if not arguments.baseline or (report.covers_new_kubernetes and not arguments.only):
-        baseline.entries.add(NEW_KUBERNETES)
-    report.checks_all_fields, report.findings_before_baseline = _checks_all_fields(arguments), report.findings
+        baseline.entries.add(MARKERS[Addition.NEW_KUBERNETES])
     is_update = has_differences(arguments.baseline)
     if (is_update and not arguments.only) or not (is_update or report.same):
-        baseline.entries.add(ALL_FIELDS)
+        baseline.entries.add(MARKERS[Addition.ALL_FIELDS])
+    before = report.findings
     was_tested = remove_accepted(report.results, baseline).__contains__
+    report.accepted_findings = list((Counter(before) - Counter(report.findings)).elements())
     report.accepted, report.fixed = baseline.accepted_count, baseline.fixed(was_tested)
     report.accepted_entries = baseline.accepted
-    write_reports(arguments, was_tested, write_baseline=baseline.updated_text)
+    if not arguments.write_baseline:
+        report.warnings = take_newer_findings(report.results, arguments.baseline, target.managed)
+    elif not report.stopped_at:
+        write_reports(arguments, was_tested, write_baseline=baseline.updated_text)
 
 
 def _run_all(
-    arguments: argparse.Namespace, cases: list[Case], target: Target, sequences: SequenceRunner
-) -> list[CaseResult]:
-    """Run all cases. Raises CannotTest if the server stops responding."""
-    is_recorded_only = is_old_baseline(arguments.baseline) and not arguments.write_baseline
-    has_old_baseline = _has_old_baseline(arguments)
-
-    def is_newer_than_baseline(case: Case) -> bool:
-        return (is_recorded_only and _is_unrecorded(case)) or bool(case.kubernetes_since and has_old_baseline)
-
+    arguments: argparse.Namespace, cases: list[Case], target: Target, sequences: SequenceRunner, progress: RunProgress
+) -> None:
+    """Run all cases, and add their results to ``progress``. Raises CannotTest if the run cannot continue."""
     for each in cases:
-        if isinstance(each, GeneratedCase) and not is_newer_than_baseline(each):
+        if isinstance(each, GeneratedCase):
             sequences.prepare(each)
 
     def run_one(case: Case) -> CaseResult:
-        if is_newer_than_baseline(case):
-            return CaseResult(case, skip_reason=OLD_BASELINE)
-        if not _is_unrecorded(case):
-            return run_case(case, target, kubernetes=arguments.kubernetes)
         if isinstance(case, GeneratedCase):
             return sequences.run(case)
-        return run_stress_case(
-            target, arguments.seed, arguments.kubernetes, has_old_baseline, _checks_all_fields(arguments)
-        )
+        if case is STRESS_CASE:
+            return run_stress_case(target, arguments.seed, arguments.kubernetes)
+        return run_case(case, target, kubernetes=arguments.kubernetes, review=lambda _: not progress.stopping.is_set())
 
-    results: list[CaseResult] = []
-    for result in _progress(terminal(), cases, run_one, arguments.jobs if target.managed else 1):
-        results.append(result)
-        if len(results) >= MAX_UNRESPONSIVE_CASES and all(
-            one.error and not one.steps for one in results[-MAX_UNRESPONSIVE_CASES:]
-        ):
-            ran = sum(not one.skip_reason for one in results)
-            raise CannotTest(f"the server stopped responding after {ran} cases: {result.error}")
-    return results
-
-
-def _has_old_baseline(arguments: argparse.Namespace) -> bool:
-    return bool(arguments.baseline) and NEW_KUBERNETES not in arguments.baseline and not arguments.write_baseline
-
-
-def _checks_all_fields(arguments: argparse.Namespace) -> bool:
-    return bool(arguments.write_baseline) or ALL_FIELDS in arguments.baseline or not has_differences(arguments.baseline)
+    jobs = arguments.jobs if target.managed else 1
+    with closing(
+        _progress(terminal(), cases, lambda case: progress.add(run_one(case)), jobs, progress.stopping)
+    ) as results:
+        for result in results:
+            progress.check(result)
 
 
 def _is_unrecorded(case: Case) -> bool:
@@ -254,12 +268,16 @@ def _command(arguments: argparse.Namespace) -> str:
 
 
 def _progress(
-    console: Console, cases: list[Case], work: Callable[[Case], CaseResult], jobs: int
-) -> Iterator[CaseResult]:
+    console: Console,
+    cases: list[Case],
+    work: Callable[[Case], CaseResult],
+    jobs: int,
+    stopping: threading.Event | None = None,
+) -> Generator[CaseResult]:
     columns = (TextColumn("{task.description}"), BarColumn(), MofNCompleteColumn(), TimeElapsedColumn())
     with (
         Progress(*columns, console=console, transient=True) as progress,
-        closing(_run_jobs(cases, work, jobs)) as results,
+        closing(_run_jobs(cases, work, jobs, stopping or threading.Event())) as results,
     ):
         task = progress.add_task("cases", total=len(cases))
         for case in cases:
@@ -268,10 +286,13 @@ def _progress(
             progress.advance(task)
 
 
-def _run_jobs(cases: list[Case], work: Callable[[Case], CaseResult], jobs: int) -> Generator[CaseResult]:
+def _run_jobs(
+    cases: list[Case], work: Callable[[Case], CaseResult], jobs: int, stopping: threading.Event
+) -> Generator[CaseResult]:
     """Call ``work`` for each test case, running up to ``jobs`` cases in parallel, and yield the results in order.
 
-    If ``jobs`` is 1, the cases run on the current thread, so that Ctrl-C stops a case immediately.
+    If ``jobs`` is 1, the cases run on the current thread, so that Ctrl-C stops a case immediately. Otherwise,
+    ``stopping`` is set before the function waits for the running cases after an error.
     """
     if jobs == 1:
         yield from map(work, cases)
@@ -280,20 +301,22 @@ def _run_jobs(cases: list[Case], work: Callable[[Case], CaseResult], jobs: int) 
         futures = [pool.submit(work, case) for case in cases if not _is_unrecorded(case)]
         try:
             yield from (future.result() for future in futures)
-        finally:
+        except BaseException:
+            stopping.set()
             for future in futures:
                 future.cancel()
+            raise
     yield from map(work, filter(_is_unrecorded, cases))  # These come last, and share one reference server.
 
 
-def _print_differences(console: Console, results: list[CaseResult]) -> None:
+def _print_differences(console: Console, results: list[CaseResult], prefix: str = "") -> None:
     for result in results:
         if result.error:
-            console.print(f"{result.case.name}: could not run: {result.error}")
+            console.print(f"{prefix}{result.case.name}: could not run: {result.error}")
     for cause, failures in by_cause(results).items():
-        console.print(describe_cause(cause, failures))
+        console.print(prefix + describe_cause(cause, failures))
     for result in results:
         for guarantee, text in result.violations.items():
-            console.print(f"{result.case.name} violates {guarantee}, for example\n  {text}")
+            console.print(f"{prefix}{result.case.name} violates {guarantee}, for example\n  {text}")
         if result.reproduction:
             console.print("\n  ".join([f"These requests reproduce {result.case.name}:", *result.reproduction]))

@@ -23,7 +23,11 @@ NOT_USED_BY_KUBERNETES = "Kubernetes does not send these requests"
 NEEDS_NEW_SERVER = "the case requires a newly started server"
 NEEDS_MANAGED_SERVER = "the case requires a server that this tool starts itself (see --server)"
 NEEDS_REFERENCE = "the expected responses come from a pyetcd server, which needs the rocksdict package"
-OLD_BASELINE = "the baseline is older than this test (to update it, pass --baseline and --write-baseline)"
+NEEDS_DEDICATED_CLUSTER = (
+    "the case writes the key with which API servers agree on compactions "
+    "(if nobody else uses the cluster, pass --dedicated-cluster)"
+)
+STOPPED = "the run had stopped"
 INVALID_START = "the first write would hide the invalid revision of the empty store (to run the tests, use --server)"
 NEEDS_FLAGS = "the case must pass etcd's flags to the server, so it requires a --server command without placeholders"
 
@@ -46,7 +50,8 @@ IDENTIFIERS = {
     NEEDS_NEW_SERVER: "it needs a freshly started server",
     NEEDS_MANAGED_SERVER: "it needs a server started by this tool",
     NEEDS_REFERENCE: "it needs a reference server",
-    OLD_BASELINE: "it is newer than the baseline",
+    NEEDS_DEDICATED_CLUSTER: "it needs a dedicated cluster",
+    STOPPED: "the run had stopped",
     INVALID_START: "the store has an invalid revision",
     NEEDS_FLAGS: "it needs a server that takes etcd's flags",
 }

@@ -160,8 +160,8 @@ class Case:
     def needs(self) -> set[str]:
         """What this case requires of the server under test.
 
-        The set can contain ``fresh``, which means a newly started server, and ``managed``, which means a server that
-        this tool can restart or start with flags.
+        The set can contain ``fresh``, which means a newly started server, ``managed``, which means a server that this
+        tool can restart or start with flags, and ``dedicated``, which means a server without other users.
         """
         found = set(self.headers.get("needs", "").split())
         if self.flags or self.members > 1 or any(step.kind is StepKind.RESTART for step in self.steps):

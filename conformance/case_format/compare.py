@@ -30,6 +30,11 @@ class Difference:
     recorded: str
     actual: str
     note: str = field(default="", compare=False)  # for the reader, and not part of a baseline
+    sent: tuple[str, str] | None = field(default=None, compare=False)  # both values in the server's own numbers
+
+    def as_sent(self) -> Difference:
+        """Return the difference for a report, with the server's revisions and IDs instead of the recorded ones."""
+        return Difference(self.path, *self.sent, self.note) if self.sent else self
 
     def excerpts(self, size: int = 160) -> tuple[str, str]:
         """Return up to ``size`` characters of both values, starting shortly before the first difference."""
@@ -42,7 +47,7 @@ class Difference:
         return recorded, actual
 
     def describe(self) -> str:
-        texts = ("success" if (self.path, text) == ("status", "none") else text for text in self.excerpts())
+        texts = ("success" if (self.path, text) == ("status", "none") else text for text in self.as_sent().excerpts())
         expected, actual = (text if text.isprintable() else repr(text) for text in texts)
         return f"{self.path}: expected {expected}, got {actual}{self.note}"
 
@@ -52,6 +57,8 @@ class Comparison:
     differences: list[Difference] = field(default_factory=list)
     allowed: list[str] = field(default_factory=list)  # the paths of fields with a permitted difference
     normalized: Outcome | None = None  # the actual outcome, with its IDs and counters mapped to the recorded values
+    sent: Outcome = field(default_factory=Outcome)  # the unchanged responses, in the order of ``normalized``
+    expected: Outcome | None = None  # after a difference, the recorded outcome with the server's IDs and counters
 
     @property
     def same(self) -> bool:
@@ -83,32 +90,28 @@ def compare(
     multi_node = bool(mapping.members) or mapping.multi_node
     context = ComparisonContext(mapping.has_offsets, bool(mapping.variables), live, multi_node, tls)
     found = Comparison()
-    pairs = [
-        (normalize(response, message_type, mapping), is_canonical(response, message_type))
-        for response in actual.responses
-    ]
+    pairs = [(normalize(response, message_type, mapping), response) for response in actual.responses]
     if any_order:
         pairs.sort(key=lambda pair: sort_key(pair[0], message_type))
     found.normalized = Outcome(tuple(response for response, _ in pairs), actual.status)
+    found.sent = Outcome(tuple(response for _, response in pairs), actual.status)
     if len(pairs) != len(recorded.responses):
         found.differences.append(Difference("messages", str(len(recorded.responses)), str(len(pairs))))
-    for at, (left, (right, canonical)) in enumerate(zip(recorded.responses, pairs, strict=False)):
+    for at, (left, (right, sent)) in enumerate(zip(recorded.responses, pairs, strict=False)):
         prefix = f"[{at}]." if len(recorded.responses) > 1 else ""
-        if is_canonical(left, message_type) and not canonical and right.body is not None:
+        if is_canonical(left, message_type) and not is_canonical(sent, message_type) and right.body is not None:
             found.differences.append(Difference(prefix + "encoding", "canonical protobuf encoding", right.body.hex()))
         _compare_responses(left, right, message_type, context, prefix, found)
     _compare_status(recorded, actual, mapping, found)
     return found
 
 
-def normalize(response: ResponseMessage, message_type: type[Message] | None, mapping: IdMapping) -> ResponseMessage:
+def normalize(
+    response: ResponseMessage, message_type: type[Message] | None, mapping: IdMapping, to_server: bool = False
+) -> ResponseMessage:
     if response.body is None:
         return response
-    body = (
-        mapping.translate_text(response.body.decode("utf-8", "surrogateescape")).encode("utf-8", "surrogateescape")
-        if message_type is None
-        else (mapping.translate_response(response.body, message_type))
-    )
+    body = mapping.translate_response(response.body, message_type, to_server)
     return ResponseMessage(body, len(body))
 
 

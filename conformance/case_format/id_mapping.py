@@ -7,18 +7,21 @@ values counters, and ``COUNTER_FIELDS`` lists the fields that hold them.
 A counter's offset is the server's value minus the recorded value. The offset is added in requests and subtracted in
 responses, so that the bytes can be compared exactly. For example, if the server starts at revision 101 instead of 1, a
 request for revision 3 is sent as a request for revision 103. Revision 103 in the response is translated back to 3.
+
+An ID is translated only in the fields that hold its kind of ID, because a server may choose small or equal IDs.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
 from dataclasses import dataclass, field
+from typing import Any
 
 from google.protobuf.descriptor import FieldDescriptor
 from google.protobuf.message import DecodeError, Message
 from pyetcd.pb.field_descriptors import is_repeated
 
+from .revision_gaps import RevisionGaps
 from .text_format import CLUSTER_ID, MEMBER_ID
 
 _KV, _RPC, _ELECTION = "mvccpb.KeyValue.", "etcdserverpb.", "v3electionpb."
@@ -63,6 +66,29 @@ COUNTER_FIELDS: dict[str, str] = {
     _RPC + "AuthStatusResponse.authRevision": "auth_revision",
 }
 
+CHOSEN_FIELDS: dict[str, str] = {
+    **dict.fromkeys(
+        [
+            _KV + "lease",
+            _RPC + "LeaseGrantResponse.ID",
+            _RPC + "LeaseKeepAliveResponse.ID",
+            _RPC + "LeaseTimeToLiveResponse.ID",
+            _RPC + "LeaseStatus.ID",
+            _ELECTION + "LeaderKey.lease",
+        ],
+        "lease",
+    ),
+    **dict.fromkeys(
+        [_KV + "key", _RPC + "LeaseTimeToLiveResponse.keys", "v3lockpb.LockResponse.key", _ELECTION + "LeaderKey.key"],
+        "key",
+    ),
+    **dict.fromkeys([_RPC + "Member.name", _RPC + "Member.peerURLs", _RPC + "Member.clientURLs"], "name"),
+}
+"""The other fields that share a kind of value which a server can choose. It chooses the key only for a lock."""
+
+MESSAGE_FIELDS = (_RPC + "StatusResponse.errors", _RPC + "WatchResponse.cancel_reason")
+COMPACTOR_KEY = "compact_rev_key"
+
 OUT_OF_RANGE_REVISION = 2**62
 """Revisions from this value upward are deliberately out of range, and are not shifted."""
 
@@ -75,10 +101,10 @@ JSON_NAME = re.compile(r'("name": ?)"([^"]*)"')
 SINGLE_NODE_TO_FIRST_MEMBER = "//localhost:", "//m1:"
 """The URL prefix of a single node, and the prefix of the first member that replaces it in a cluster."""
 
-SMALL_IDS = range(1 << 16)
-"""A server-chosen ID in this range can equal a revision or a TTL, so it is translated only in fields that hold IDs."""
-HEX_DIGITS_MIN = 8
-"""The minimum number of hexadecimal digits for a captured number to be searched for inside byte strings."""
+NUMBER_IN_TEXT = re.compile(r'("(?:cluster_id|member_id|leader|memberID)": ?"|memberID:|\{"ID": ?")?\b([0-9a-f]+)\b')
+"""A number in a JSON body or a message, with the label that identifies it as a cluster or member ID."""
+LONG_ID = 16**7
+"""A number from this value upward is recognized without a label, because no other text equals it by chance."""
 
 
 @dataclass
@@ -90,6 +116,8 @@ class Variable:
 
     recorded: int | str
     actual: int | str
+    kind: str = "lease"  # see field_kind
+    is_in_string: bool = False  # a request has built a key or value from it with ``${name}``
 
 
 @dataclass
@@ -110,6 +138,8 @@ class IdMapping:
     members: dict[int, int] = field(default_factory=dict)  # member IDs in a cluster → IDs in the recordings
     multi_node: bool = False  # the server is in a cluster, but the recordings are of a single node
     variables: dict[str, Variable] = field(default_factory=dict)
+    gaps: RevisionGaps = field(default_factory=RevisionGaps)
+    compactor_version: int = 0  # the version of COMPACTOR_KEY before the case, on a server that cannot delete it
 
     @property
     def has_offsets(self) -> bool:
@@ -117,17 +147,18 @@ class IdMapping:
 
         If so, the server's hashes cannot match the expected hashes, because a hash includes revisions.
         """
-        return bool(self.revision or self.raft_term or self.raft_index or self.auth_revision)
+        return bool(self.revision or self.raft_term or self.raft_index or self.auth_revision or self.gaps)
 
     @property
     def is_identity(self) -> bool:
-        return not (self.has_offsets or self.variables or self.names or self.members) and (
-            self.cluster_id,
-            self.member_id,
-        ) == (
-            CLUSTER_ID,
-            MEMBER_ID,
-        )
+        has_changes = self.has_offsets or self.variables or self.names or self.members or self.compactor_version
+        return not has_changes and (self.cluster_id, self.member_id) == (CLUSTER_ID, MEMBER_ID)
+
+    def server_revision(self, recorded: int) -> int:
+        return self.gaps.spread(recorded) + self.revision if 0 < recorded < OUT_OF_RANGE_REVISION else recorded
+
+    def recorded_revision(self, actual: int) -> int:
+        return self.gaps.close(actual - self.revision) if actual > 0 else actual
 
     def variable_values(self) -> dict[str, int | str]:
         """Return a dictionary with the value of each ``$name`` that a test case can use in a request.
@@ -144,45 +175,52 @@ class IdMapping:
 
         The message is modified in place and returned.
         """
-        if self.has_offsets:
-            _walk(message, self._to_server)
-        if self.names:
-            actual_names = {recorded: actual for actual, recorded in self.names.items()}
-            for parent, descriptor, value in scalar_fields(message):
-                if (
-                    isinstance(value, str)
-                    and (named := value.replace(*SINGLE_NODE_TO_FIRST_MEMBER) if self.members else value)
-                    in actual_names
-                ):
-                    _store(parent, descriptor, value, actual_names[named])
+        actual_names = {recorded: actual for actual, recorded in self.names.items()}
+        for parent, descriptor, value in () if self.is_identity else scalar_fields(message):
+            if isinstance(value, int) and COUNTER_FIELDS.get(descriptor.full_name) == "revision":
+                _store(parent, descriptor, value, self.server_revision(value))
+            elif isinstance(value, str) and descriptor.name == "peerURLs":
+                url = value.replace(*SINGLE_NODE_TO_FIRST_MEMBER) if self.members else value
+                _store(parent, descriptor, value, actual_names.get(url, value))
+            elif descriptor.name == "version" and _is_compactor_key(parent):
+                _store(parent, descriptor, value, int(str(value)) + self.compactor_version)
         return message
 
-    def translate_response(self, body: bytes, message_type: type[Message]) -> bytes:
+    def translate_response(self, body: bytes, message_type: type[Message] | None, to_server: bool = False) -> bytes:
         """Translate the IDs, revisions and other counters in a serialized response to the test case's values.
 
-        If ``body`` cannot be parsed as ``message_type``, return ``body`` unchanged.
+        ``to_server`` translates a recorded response to the server's values instead. ``message_type`` is None for an
+        HTTP response. If ``body`` cannot be parsed as ``message_type``, return ``body`` unchanged.
         """
         if self.is_identity:
             return body
+        if message_type is None:
+            text = self.translate_text(body.decode("utf-8", "surrogateescape"), to_server)
+            return text.encode("utf-8", "surrogateescape")
         try:
             message = message_type.FromString(body)
         except DecodeError:
             return body
-        _walk(message, self._to_recording)
-        self._replace(message)
+        tables = self._tables(to_server)
+        for parent, descriptor, value in scalar_fields(message):
+            if (new := self._translate_field(parent, descriptor, value, tables, to_server)) != value:
+                _store(parent, descriptor, value, new)
         if self.members:
             _sort_members(message)
         return message.SerializeToString()
 
-    def translate_text(self, text: str) -> str:
-        """Return ``text`` with server-specific values replaced by the values that the test case expects.
+    def translate_text(self, text: str, to_server: bool = False) -> str:
+        """Return a JSON body or a status message with the IDs that the test case expects."""
+        tables = self._tables(to_server)
 
-        ``text`` is a JSON body or a status message. The method replaces IDs, member names and the values of the test
-        case's variables, such as a lease ID.
-        """
-        for actual, recorded in self._text_replacements():
-            text = text.replace(actual, recorded)
-        return self._translate_cluster_json(text) if self.members else text
+        def translate(found: re.Match[str]) -> str:
+            label, number = found[1] or "", found[2]
+            if label and number.isdecimal() and int(number) in (ids := tables[_labeled_kind(label)]):
+                return f"{label}{ids[int(number)]}"
+            return label + str(tables["text"].get(number, number))
+
+        text = NUMBER_IN_TEXT.sub(translate, text)
+        return self._translate_cluster_json(text) if self.members and not to_server else text
 
     def _translate_cluster_json(self, text: str) -> str:
         """Rewrite a JSON response from a multi-node cluster, so that it can be compared with the recorded response.
@@ -196,48 +234,71 @@ class IdMapping:
             text = text.replace(url, self.names[url])
         return text
 
-    def _text_replacements(self) -> list[tuple[str, str]]:
-        pairs = [(str(self.cluster_id), str(CLUSTER_ID)), (str(self.member_id), str(MEMBER_ID))]
-        pairs = [pair for pair in pairs if pair[0] != "0"]  # the server does not report IDs
-        pairs += [(str(id), str(recorded)) for id, recorded in self.members.items()]
-        for variable in self.variables.values():
-            if isinstance(variable.actual, int) and variable.actual in SMALL_IDS:
-                continue
-            pairs.append((str(variable.actual), str(variable.recorded)))
-            if isinstance(variable.actual, int) and len(_hex(variable.actual)) >= HEX_DIGITS_MIN:
-                pairs.append((_hex(variable.actual), _hex(int(variable.recorded))))
-        return [pair for pair in pairs if pair[0] != pair[1] and pair[0]]
+    def _tables(self, to_server: bool) -> dict[str, dict[Any, Any]]:
+        """Return the replacements by kind. "text" has the long IDs, and "string" those in keys that a request built."""
+        pairs: list[tuple[str, Any, Any]] = [("cluster_id", self.cluster_id, CLUSTER_ID)]
+        pairs += [("member_id", *each) for each in ({self.member_id: MEMBER_ID} | self.members).items()]
+        pairs += [("text", str(actual), str(recorded)) for _, actual, recorded in pairs if actual >= LONG_ID]
+        pairs += [("name", *each) for each in self.names.items()]
+        for each in self.variables.values():
+            forms = [(each.actual, each.recorded)]
+            pairs.append((each.kind, *(_encoded(value) if each.kind == "key" else value for value in forms[0])))
+            if isinstance(each.actual, int):
+                forms = [(form(each.actual), form(int(each.recorded))) for form in (str, _hex)]
+                forms *= abs(each.actual) >= LONG_ID
+                pairs += [("text", *form) for form in forms]
+                pairs += [("lock", *map(_encoded, form)) for form in forms[1:]]
+            pairs += [("string", *map(_encoded, form)) for form in forms if each.is_in_string]
+        tables: dict[str, dict[Any, Any]] = {"text": {}, "lock": {}, "string": {}}
+        for kind, actual, recorded in pairs:
+            tables.setdefault(kind, {}).update({recorded: actual} if to_server else {actual: recorded})
+        return tables
 
-    def _to_server(self, kind: str, value: int) -> int:
-        return value + self.revision if kind == "revision" and 0 < value < OUT_OF_RANGE_REVISION else value
-
-    def _to_recording(self, kind: str, value: int) -> int:
-        if kind == "cluster_id":
-            return CLUSTER_ID if value == self.cluster_id else value
-        if kind == "member_id":
-            return self.members.get(value, MEMBER_ID if value == self.member_id else value)
+    def _translate_field(
+        self, parent: Message, descriptor: FieldDescriptor, value: Any, tables: dict[str, Any], to_server: bool
+    ) -> object:
+        kind, sign = field_kind(descriptor), 1 if to_server else -1
+        if kind == "revision":
+            return self.server_revision(value) if to_server else self._translate_revision(descriptor, value)
         if self.members and kind in ELECTION_COUNTERS:
             return min(value, 1)
-        return value - int(getattr(self, kind)) if value > 0 else value
+        if kind in (*ELECTION_COUNTERS, "auth_revision"):
+            return max(0, value + sign * getattr(self, kind))
+        if kind == _KV + "version" and _is_compactor_key(parent):
+            return value + sign * self.compactor_version
+        if kind in MESSAGE_FIELDS:
+            return self.translate_text(value, to_server)
+        if value in tables.get(kind, ()):
+            return tables[kind][value]
+        if kind == "key" and (parts := value.rpartition(b"/"))[2] in tables["lock"]:
+            return parts[0] + parts[1] + tables["lock"][parts[2]]
+        for old, new in tables["string"].items() if isinstance(value, bytes) else ():
+            value = value.replace(old, new)
+        return value
 
-    def _replace(self, message: Message) -> None:
-        numbers = {v.actual: v.recorded for v in self.variables.values() if isinstance(v.actual, int)}
-        texts = self._text_replacements()
-        for parent, descriptor, value in scalar_fields(message):
-            if isinstance(value, bool):
-                continue
-            if isinstance(value, int):
-                is_id = value not in SMALL_IDS or descriptor.name.lower().endswith(("id", "lease"))
-                new: object = numbers.get(value, value) if is_id else value
-            elif isinstance(value, bytes):
-                changed = value
-                for actual, recorded in texts:
-                    changed = changed.replace(actual.encode(), recorded.encode())
-                new = changed
-            else:
-                new = self.names.get(str(value)) or self.translate_text(str(value))
-            if new != value:
-                _store(parent, descriptor, value, new)
+    def _translate_revision(self, descriptor: FieldDescriptor, actual: int) -> int:
+        recorded = self.recorded_revision(actual)
+        is_in_gap = self.gaps and recorded > 0 and self.server_revision(recorded) != actual
+        # No change has a revision in a gap, so such a value must not match any expected revision.
+        return -actual if is_in_gap and descriptor.full_name.startswith(_KV) else recorded
+
+
+def field_kind(descriptor: FieldDescriptor) -> str:
+    """Return a name that the fields with the same kind of value share."""
+    name: str = descriptor.full_name
+    return COUNTER_FIELDS.get(name) or CHOSEN_FIELDS.get(name, name)
+
+
+def _labeled_kind(label: str) -> str:
+    return "cluster_id" if "cluster" in label else "member_id"
+
+
+def _is_compactor_key(message: Message) -> bool:
+    return getattr(message, "key", b"") == COMPACTOR_KEY.encode()
+
+
+def _encoded(value: object) -> bytes:
+    return str(value).encode()
 
 
 def _sort_members(message: Message) -> None:
@@ -277,12 +338,3 @@ def _store(parent: Message, descriptor: FieldDescriptor, old: object, new: objec
         items[list(items).index(old)] = new
     else:
         setattr(parent, descriptor.name, new)
-
-
-def _walk(message: Message, change: Callable[[str, int], int]) -> None:
-    for parent, descriptor, value in scalar_fields(message):
-        kind = COUNTER_FIELDS.get(descriptor.full_name)
-        if kind is not None and isinstance(value, int):
-            new = change(kind, value)
-            if new != value:
-                _store(parent, descriptor, value, new)

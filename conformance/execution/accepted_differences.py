@@ -8,6 +8,7 @@ from collections import Counter
 from collections.abc import Collection
 from pathlib import Path
 
+from ..additions import Addition
 from ..baseline import ANY, Baseline, Entry, read_baseline
 from ..case_format.allowed_differences import without_patch_number
 from ..case_format.case_files import load_all
@@ -22,10 +23,12 @@ VARYING_FIELDS = ("bytes", "encoding", "raftAppliedIndex")
 MAX_TEXT_LENGTH = 100
 FULL_PROFILE, KUBERNETES_PROFILE = (Entry("(run)", "profile", name) for name in ("full", "kubernetes"))
 """The entries with which a baseline records the profile of the run that wrote it."""
-NEW_KUBERNETES = Entry("(run)", "kubernetes", NEW_VERSION)
-"""A baseline without this entry was written without the tests for that version."""
-ALL_FIELDS = Entry("(run)", "concurrent", "all fields")
-"""A baseline with differences but without this entry is older than the stress test's guarantee ``well_formed``."""
+MARKERS = {
+    Addition.NEW_KUBERNETES: Entry("(run)", "kubernetes", NEW_VERSION),
+    Addition.ALL_FIELDS: Entry("(run)", "concurrent", "all fields"),
+    Addition.RESTARTS: Entry("(run)", "checks", "restarts"),
+}
+"""The entries with which a baseline records the checks of the run that wrote it."""
 _FIXED_REVISION = "grpc/number_overflow: KV.Range raw 0a016212016118ffffffffffffffffff4220d80d3801 #1"
 _ON_A_USED_SERVER = (
     Entry(_FIXED_REVISION, "status", "OutOfRange 'etcdserver: mvcc: required revision has been compacted'"),
@@ -68,7 +71,7 @@ def remove_accepted(results: list[CaseResult], baseline: Baseline) -> set[str]:
     """Remove the differences that ``baseline`` accepts, and return the names of the steps that were compared."""
     tested = set()
     for result in results:
-        names = _step_names(result)
+        names = step_names(result)
         for step in result.compared_steps:
             assert step.comparison is not None
             tested.add(where := names[step.step.line])
@@ -82,9 +85,13 @@ def remove_accepted(results: list[CaseResult], baseline: Baseline) -> set[str]:
                 if guarantee in result.unconfirmed and versioned in baseline.entries:
                     where = versioned.where  # Whether a race gets the version's name varies between runs.
                 texts = result.request_errors if guarantee == "error_free" else []
-                kinds = {_stable(re.sub(r"\d+", "N", text)) for text in texts} or {ANY}
-                if not [kind for kind in kinds if not baseline.accepts(Entry(where, "guarantee", kind))]:
+                kinds = {text: _stable(re.sub(r"\d+", "N", text)) for text in texts}
+                accepted = {
+                    kind for kind in {*kinds.values()} or {ANY} if baseline.accepts(Entry(where, "guarantee", kind))
+                }
+                if accepted and accepted.issuperset(kinds.values()):
                     del result.violations[guarantee]
+                texts[:] = [text for text in texts if kinds[text] not in accepted]
         if result.steps or (result.error and result.case.flags):  # A server must at least start without extra flags.
             tested.add(name := result.case.name)
             entry = Entry(name, "error", _stable(result.error)) if result.steps else Entry(name, "server flags")
@@ -93,7 +100,7 @@ def remove_accepted(results: list[CaseResult], baseline: Baseline) -> set[str]:
     return tested
 
 
-def _step_names(result: CaseResult) -> dict[int, str]:
+def step_names(result: CaseResult) -> dict[int, str]:
     """Name each step by its request, so that a baseline stays valid when lines move in the case file."""
     names, counts = {}, Counter[str]()
     for step in result.case.steps:

@@ -16,6 +16,7 @@ from ..case_format.case import Step, StepKind
 from ..case_format.compare import Difference, field_differences
 from ..case_format.id_mapping import IdMapping
 from ..case_format.schema import rpc_for
+from ..case_format.sent_values import copy_values
 from ..case_format.text_format import parse
 from .kubernetes_requests_only import is_read
 from .step_runner import StepResult, StepRunner
@@ -49,7 +50,7 @@ def check_kept_history(result: StepResult, earlier: Sequence[StepResult], runner
         if not result.watcher or any(each.canceled for each in watch_responses(result.actual)):
             return
         options = result.watcher.options
-        expected = watched = _true_events(options, options.start_revision - mapping.revision, events)
+        expected = watched = _true_events(options, mapping.recorded_revision(options.start_revision - 1) + 1, events)
         if bodies and result.step.kind is StepKind.EXPECT:
             bodies = runner.read_more_events(result.step, bodies[0], len(watched.events))
         runner.read_surplus(result.step)
@@ -57,10 +58,13 @@ def check_kept_history(result: StepResult, earlier: Sequence[StepResult], runner
         expected = _true_range(cast(rpc.RangeRequest, _request(result.step, mapping)), events)
         if result.method == "KV.RangeStream":
             expected = rpc.RangeStreamResponse(range_response=expected)
-    actual = type(expected).FromString(mapping.translate_response(b"".join(bodies), type(expected)))
+    kind, body = type(expected), b"".join(bodies)
+    actual = kind.FromString(mapping.translate_response(body, kind))
     if isinstance(actual, rpc.WatchResponse):
         actual.ClearField("header")  # The stream's checker judges the header.
     wrong = [each for each in field_differences(expected, actual) if is_read(each, result)]
+    untranslated = kind.FromString(mapping.translate_response(expected.SerializeToString(), kind, to_server=True))
+    copy_values(wrong, field_differences(untranslated, kind.FromString(body)))
     wrong += runner.watch_violations(result.step)
     result.has_true_history = not wrong
     if wrong:

@@ -10,10 +10,10 @@ from pyetcd.pb.rpc_pb2 import RangeStreamResponse, TxnResponse, WatchResponse
 
 from ..case_format.case import StepKind
 from ..case_format.compare import Difference, field_differences
+from ..case_format.id_mapping import COMPACTOR_KEY
 from ..response_checker import conflicting_chunks
 from .step_runner import StepResult
 
-COMPACTOR_KEY = "compact_rev_key"
 UNREAD = re.compile(r"(cluster_id|member_id|raft_term|watch_id|cancel_reason|version|prev_kv\.lease)$")
 UNREAD_BY_COMPACTOR = re.compile(r"(cluster_id|member_id|raft_term|_revision|response_range\.header\.revision)$")
 

@@ -4,21 +4,30 @@ from __future__ import annotations
 
 import time
 from collections import Counter, defaultdict
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 
 import grpc
 from google.protobuf.message import DecodeError
 from pyetcd.launch.program import NotReady
 
+from ..additions import Addition
 from ..case_format.case import Case, Step
-from ..skip_reasons import NEEDS_FLAGS, NEEDS_MANAGED_SERVER, NEEDS_NEW_SERVER, NOT_USED_BY_KUBERNETES
+from ..case_format.id_mapping import LONG_ID
+from ..skip_reasons import (
+    NEEDS_DEDICATED_CLUSTER,
+    NEEDS_FLAGS,
+    NEEDS_MANAGED_SERVER,
+    NEEDS_NEW_SERVER,
+    NOT_USED_BY_KUBERNETES,
+)
 from ..targets.external.skip_unsafe_requests import StepSelection, filter_steps
 from ..targets.server_process import has_placeholders
-from ..targets.target import ManagedTarget, RemoteTarget, Target
+from ..targets.target import ManagedTarget, RemoteSession, RemoteTarget, Session, Target
 from ..terminal import pluralize
 from ..wire.client import describe_error
-from ..wire.probe_endpoint import ServerInUse
+from ..wire.probe_endpoint import CannotTest, ServerInUse
 from .kept_history import check_kept_history
 from .kubernetes_requests_only import compare_as_kubernetes
 from .stall_detection import StallDetector
@@ -37,6 +46,8 @@ class CaseResult:
     - ``error`` is the error message if the case could not run to its end.
     - ``skip_reason`` is the reason if the case was not run at all.
     - ``skip_counts`` counts the skipped steps by reason.
+    - ``stop_reason`` says why the whole run ended at this case.
+    - ``found_without`` returns the violated guarantees and the request errors that need none of the given checks.
     """
 
     case: Case
@@ -52,6 +63,9 @@ class CaseResult:
     revision_offset: int = 0  # how far the server's revisions were ahead of those in the case
     request_errors: list[str] = field(default_factory=list)  # the distinct errors of concurrent clients
     unconfirmed: set[str] = field(default_factory=set)  # the violations that may affect only Kubernetes 1.38
+    stop_reason: str = ""
+    found_without: Callable[[Collection[Addition]], set[str]] | None = None
+    has_short_ids: bool = False
 
     @property
     def compared_steps(self) -> list[StepResult]:
@@ -83,7 +97,7 @@ def run_case(
     for _ in range(MAX_ATTEMPTS):
         with StallDetector() as detector:
             result = _run_once(case, target, recording, kubernetes, review)
-        if result.same or recording or detector.max_delay < STALL_SECONDS:
+        if result.same or recording or result.stop_reason or detector.max_delay < STALL_SECONDS:
             break
     return result
 
@@ -101,11 +115,13 @@ def _run_once(case: Case, target: Target, recording: bool, kubernetes: bool, rev
     except (RuntimeError, grpc.RpcError) as error:
         result.error = _describe_error(error)
         return result
-    try:
+    with closing_on_error(session):
         if "fresh" in case.needs and session.mapping.has_offsets:
             result.skip_reason = NEEDS_NEW_SERVER
         else:
             result.revision_offset = session.mapping.revision
+            ids = session.mapping.cluster_id, session.mapping.member_id
+            result.has_short_ids = any(0 < each < LONG_ID for each in ids)
             runner = StepRunner(
                 session,
                 recording,
@@ -113,16 +129,46 @@ def _run_once(case: Case, target: Target, recording: bool, kubernetes: bool, rev
                 kubernetes=kubernetes,
             )
             _run_steps(selection.steps, runner, result, kubernetes, review)
-    finally:
-        session.close()
+    close_session(session, result)
     result.seconds = time.monotonic() - start
     return result
 
 
+@contextmanager
+def closing_on_error(session: Session) -> Iterator[None]:
+    """Close a session after an exception, such as Ctrl-C, which a failed cleanup must not replace."""
+    try:
+        yield
+    except BaseException:
+        if not isinstance(session, RemoteSession):  # The final cleanup of a running server follows.
+            session.close()
+        raise
+
+
+def close_session(session: Session, result: CaseResult) -> None:
+    """Close a session. If its cleanup fails, keep what the case has found, and set ``stop_reason``."""
+    try:
+        session.close()
+    except CannotTest as error:
+        result.stop_reason = str(error)
+        if isinstance(error, ServerInUse):  # The other client's writes can explain any difference.
+            result.steps, result.violations, result.is_checked, result.error = [], {}, {}, ""
+
+
+def unmet_need(case: Case, target: Target) -> str:
+    """Return why the server lacks what the case needs, or an empty string."""
+    if target.managed:
+        return ""
+    if "managed" in case.needs:
+        return NEEDS_MANAGED_SERVER
+    is_dedicated = isinstance(target, RemoteTarget) and target.is_dedicated
+    return NEEDS_DEDICATED_CLUSTER if "dedicated" in case.needs and not is_dedicated else ""
+
+
 def select_steps(case: Case, target: Target) -> StepSelection:
     """Return the steps of a test case that can run on the server ``target``."""
-    if "managed" in case.needs and not target.managed:
-        return StepSelection([], skip_reason=NEEDS_MANAGED_SERVER)
+    if reason := unmet_need(case, target):
+        return StepSelection([], skip_reason=reason)
     if isinstance(target, ManagedTarget) and has_placeholders(target.command) and (case.flags or case.members > 1):
         return StepSelection([], skip_reason=NEEDS_FLAGS)
     if isinstance(target, RemoteTarget) and target.external is not None:
@@ -145,6 +191,7 @@ def _run_steps(
             runner.add_fill_violations(step_result)
             if kubernetes:
                 check_kept_history(step_result, result.steps, runner)
+            runner.finish(step_result)
             if review is not None and not review(step_result):
                 result.ended_early = True
                 break

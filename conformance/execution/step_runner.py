@@ -7,8 +7,9 @@ import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from functools import partial
 from itertools import islice
-from typing import cast
+from typing import Any, cast
 
 import grpc
 from google.protobuf.message import DecodeError, Message
@@ -16,9 +17,11 @@ from pyetcd.pb import rpc_pb2
 
 from ..case_format.case import RECORDED_KINDS, Outcome, ResponseMessage, Step, StepKind
 from ..case_format.compare import Comparison, Difference, compare, digest, normalize, sort_key
-from ..case_format.id_mapping import IdMapping, Variable
+from ..case_format.id_mapping import IdMapping, Variable, field_kind
 from ..case_format.requests import WRITES
+from ..case_format.revision_gaps import RevisionGaps
 from ..case_format.schema import Rpc, rpc_for
+from ..case_format.sent_values import add_sent_values
 from ..case_format.text_format import parse
 from ..targets.target import Session, created_by
 from ..watch_stream_checker import BROADCAST, TrackedWatcher, is_notification
@@ -26,6 +29,7 @@ from ..wire.client import MAX_RECORDED_BYTES, Call, call_unary, close_channel, c
 from ..wire.http_requests import fetch
 from ..wire.pending_watch_responses import join_events, next_response, read_events, settle
 from ..wire.snapshot_rpc import describe_snapshot
+from .gap_detection import GAP, GapDetector
 from .repeated_writes import fill_differences
 from .watchers import Watchers, watch_responses
 
@@ -47,6 +51,12 @@ class StepResult:
     watcher: TrackedWatcher | None = None  # for a difference on a watch stream
     has_ended_watcher: bool = False  # the server had canceled that watcher by the end of this step
     has_true_history: bool = False  # the server returned correct data where etcd reports a compaction
+    follows_gap: bool = False  # the server had skipped a revision by the end of this step
+
+    @property
+    def faults(self) -> list[Difference]:
+        """The differences other than a gap in the revisions."""
+        return [each for each in self.comparison.differences if each.path != GAP] if self.comparison else []
 
 
 class StepRunner:
@@ -77,7 +87,9 @@ class StepRunner:
         self._written_revision = 0
         self._latest_request = b""
         self._filled: list[tuple[bytes, bytes]] = []  # the requests and responses of the latest fill step
-        self.mapping: IdMapping = replace(session.mapping, variables={})
+        self.mapping: IdMapping = replace(session.mapping, variables={}, gaps=RevisionGaps())
+        self._gaps = GapDetector(self.mapping)
+        self._starts: dict[str, tuple[int, int]] = {}  # by stream, a future start revision as recorded and as sent
         self._channels: dict[str, grpc.Channel] = {}
         self._calls: dict[str, tuple[Call, Rpc]] = {}
         self._callers: dict[str, str] = {}  # the name of each open call → its client
@@ -124,15 +136,28 @@ class StepRunner:
                 "this step has no recorded response. Run 'pyetcd conformance record' with upstream etcd first"
             )
         else:
-            result.comparison = compare(
-                step.outcome, outcome, self.response_type(step), self.mapping, step.sorts_responses, tls=self.tls
-            )
+            result.comparison = self._compare(step, step.outcome, outcome)
             for name, path in step.captures.items():  # The server may choose any value, but it must choose one.
                 if step.captured.get(name) and not (value := self.mapping.variable_values()[name]):
                     result.comparison.differences.append(Difference(path, "a value chosen by the server", repr(value)))
             if watchers:
                 _name_watcher(result, watchers)
         return result
+
+    def _compare(self, step: Step, recorded: Outcome, actual: Outcome) -> Comparison:
+        kind = self.response_type(step)
+        attempt = partial(compare, recorded, actual, kind, self.mapping, step.sorts_responses, tls=self.tls)
+        found, earlier = attempt(), [body for _, body in self._filled[:-1] if step.kind is StepKind.FILL]
+        has_gap = self._gaps.observe(self.method(step), kind, recorded, found, earlier, partial(self._is_reached, step))
+        return attempt() if has_gap else found
+
+    def finish(self, result: StepResult) -> None:
+        """Complete the differences of the latest step for the reports, after all checks."""
+        result.follows_gap = bool(self.mapping.gaps)
+        if (found := result.comparison) and result.step.outcome:
+            found.differences += self._gaps.take_differences()
+            if not found.same:
+                add_sent_values(found, result.step.outcome, self.response_type(result.step), self.mapping)
 
     def add_watch_violations(self, result: StepResult) -> None:
         """Add what the checker found in the latest step, including the messages that the comparison tolerates."""
@@ -150,7 +175,7 @@ class StepRunner:
         if is_fill and result.method in ("KV.Put", "KV.Txn") and found and found.same:
             rpc = rpc_for(result.method)
             calls = [(rpc.request.FromString(sent), rpc.response.FromString(body)) for sent, body in self._filled]
-            found.differences += islice(fill_differences(calls), 1)
+            found.differences += islice(fill_differences(calls, self.mapping.recorded_revision), 1)
 
     def watch_violations(self, step: Step) -> list[Difference]:
         """Return what the checker of the step's stream has found in the latest step."""
@@ -175,6 +200,11 @@ class StepRunner:
         read = rpc_pb2.RangeRequest(key=b"/registry/health").SerializeToString()
         bodies, _ = call_unary(self._channel(client), rpc_for("KV.Range"), read, [], REVISION_SECONDS)
         return rpc_pb2.RangeResponse.FromString(bodies[0]).header.revision if bodies else 0
+
+    def _is_reached(self, step: Step, revision: int) -> bool:
+        read = rpc_pb2.RangeRequest(key=b"/registry/health", revision=revision).SerializeToString()
+        channel = self._channel(self._callers.get(step.name, step.client))
+        return bool(call_unary(channel, rpc_for("KV.Range"), read, self._options(step)[0], CALL_SECONDS)[0])
 
     @property
     def tls(self) -> bool:
@@ -220,6 +250,8 @@ class StepRunner:
             watchers = self._watchers[step.name] = Watchers(skips_after_cancel=self._kubernetes)
             watchers.send(body or b"", step.source[0])
             self._calls[step.name][0].accepts = watchers.receive
+            sent = watchers.checker.latest.options.start_revision if watchers.checker.latest else 0
+            self._starts[step.name] = self.mapping.recorded_revision(sent - 1) + 1, sent
 
     def _send(self, step: Step) -> None:
         call, rpc = self._calls[step.name]
@@ -240,7 +272,11 @@ class StepRunner:
         return to_outcome(bodies, call.status if call.ended else None)
 
     def _events(self, step: Step) -> Outcome:
-        return read_events(self._calls[step.name][0], step.revision + self.mapping.revision, step.count, CALL_SECONDS)
+        # After a gap, a watcher that started at a future revision also gets the events of some earlier writes.
+        recorded, sent = self._starts.pop(step.name, (0, 0))
+        early = range(sent, self.mapping.server_revision(recorded)) if sent > 0 and step.count == 1 else range(0)
+        last = self.mapping.server_revision(step.revision)
+        return read_events(self._calls[step.name][0], last, step.count, CALL_SECONDS, early)
 
     def _quiet(self, step: Step) -> Outcome:
         call, _ = self._calls[step.name]
@@ -309,6 +345,8 @@ class StepRunner:
     def _request(self, text: str, rpc: Rpc) -> bytes:
         if text.startswith("raw"):
             return bytes.fromhex(text[3:])
+        for name, variable in self.mapping.variables.items():
+            variable.is_in_string |= "${" + name in text
         message: Message = parse(text, rpc.request, self.mapping.variable_values())
         return self.mapping.translate_request(message).SerializeToString()
 
@@ -351,7 +389,7 @@ class StepRunner:
                     raise
                 value = 0  # The comparison of the two responses reports the missing element.
             recorded = value if self.recording else step.captured.get(name, value)
-            self.mapping.variables[name] = Variable(recorded, value)
+            self.mapping.variables[name] = Variable(recorded, value, _kind_at_path(message_type, path))
 
     def _record(self, step: Step, result: StepResult) -> None:
         message_type = self.response_type(step)
@@ -390,6 +428,14 @@ def shorten(response: ResponseMessage) -> ResponseMessage:
     if response.body is None or response.size <= MAX_RECORDED_BYTES:
         return response
     return ResponseMessage(None, response.size, digest(response.body))
+
+
+def _kind_at_path(message_type: type[Message], path: str) -> str:
+    descriptor: Any = message_type.DESCRIPTOR
+    for part in path.split("."):
+        field = descriptor.fields_by_name[part.partition("[")[0]]
+        descriptor = field.message_type
+    return field_kind(field)
 
 
 def at_path(message: Message, path: str) -> int | str:

@@ -12,6 +12,7 @@ from .faults.registry import FAULTS
 from .sandbox.provisioning import Requirement
 
 MIXED = 3  # the number of faults in a mixed round
+FIRST = ("power_cut", "kill", "kill_all")
 
 
 @dataclass(frozen=True)
@@ -70,8 +71,9 @@ class Plan:
         random = Random(self.seed)
         for turn in count(self.seed):
             order = random.sample(self.faults, len(self.faults))
-            if turn == self.seed:  # a short hunt on a cluster should begin with the faults that need a cluster
+            if turn == self.seed:  # A short hunt should test durability, and then the faults that need a cluster.
                 order.sort(key=lambda name: Requirement.MEMBERS not in FAULTS[name].needs)
+                order.sort(key=lambda name: FIRST.index(name) if name in FIRST else len(FIRST))
             groups = [order[at : at + MIXED] for at in range(0, len(order) - 1, MIXED)]
             for faults in [*([fault] for fault in order), *groups]:
                 load = ("never", "always")[(turn + self.faults.index(faults[0])) % 2]

@@ -17,10 +17,10 @@ from ..case_format.case import Outcome, Step, StepKind
 from ..case_format.compare import Difference
 from ..case_format.requests import WRITES
 from ..differential.shrink import Blocks, shrink
-from ..execution.runner import CaseResult, run_case
+from ..execution.runner import CaseResult, run_case, unmet_need
 from ..execution.step_runner import StepResult, shorten
 from ..report.causes import by_cause
-from ..skip_reasons import MAY_BE_PROXY, NEEDS_MANAGED_SERVER, NEEDS_REFERENCE, NOT_USED_BY_KUBERNETES
+from ..skip_reasons import MAY_BE_PROXY, NEEDS_REFERENCE, NOT_USED_BY_KUBERNETES
 from ..targets.target import ManagedTarget, RemoteTarget, Target
 from ..wire.client import describe_error
 from ..wire.probe_endpoint import CannotTest
@@ -70,9 +70,7 @@ class SequenceRunner:
     def _skip_reason(self, case: GeneratedCase) -> str:
         if self._kubernetes and not case.kubernetes_effect:
             return NOT_USED_BY_KUBERNETES
-        if "managed" in case.needs and not self._target.managed:
-            return NEEDS_MANAGED_SERVER
-        return "" if find_spec("rocksdict") else NEEDS_REFERENCE
+        return unmet_need(case, self._target) or ("" if find_spec("rocksdict") else NEEDS_REFERENCE)
 
     def _run_on(
         self, target: Target, case: GeneratedCase, omitted: Container[int] = ()
@@ -94,11 +92,19 @@ class SequenceRunner:
         if unsafe and not result.skip_reason:
             result.skip_counts[MAY_BE_PROXY] += len(unsafe)
         for each in result.compared_steps:  # Reports do not need large values.
-            assert each.comparison and each.comparison.normalized and each.step.outcome
-            outcomes = each.step.outcome, each.actual, each.comparison.normalized
-            each.step.outcome, each.actual, each.comparison.normalized = (
-                Outcome(tuple(map(shorten, outcome.responses)), outcome.status) for outcome in outcomes
-            )
+            found = each.comparison
+            assert found and found.normalized and each.step.outcome
+            each.step.outcome, each.actual = _shortened(each.step.outcome), _shortened(each.actual)
+            found.normalized, found.sent = _shortened(found.normalized), _shortened(found.sent)
+            found.expected = found.expected and _shortened(found.expected)
+        return result, origins
+
+    def _repeat(
+        self, target: Target, case: GeneratedCase, omitted: Container[int] = ()
+    ) -> tuple[CaseResult, list[int]]:
+        result, origins = self._run_on(target, case, omitted)
+        if result.stop_reason:
+            raise CannotTest(result.stop_reason)
         return result, origins
 
     def minimize(self, results: list[CaseResult]) -> None:
@@ -124,7 +130,7 @@ class SequenceRunner:
         lines: list[str] = []
         omitted: set[int] = set()
         for _attempt in range(2):
-            result, _ = self._run_on(self._target, case, omitted)
+            result, _ = self._repeat(self._target, case, omitted)
             if not (failures := by_cause([result]).get(cause)):
                 break
             lines, failed = _reproduction(*failures[0]), failures[0][1].step
@@ -139,7 +145,7 @@ class SequenceRunner:
             """Return the number of requests up to the failure, and the index of the failed move."""
             if time.monotonic() > deadline:
                 return None
-            result, origins = self._run_on(reused if command else self._target, candidate)
+            result, origins = self._repeat(reused if command else self._target, candidate)
             if result.error:
                 reused.close()
             failures = by_cause([result]).get(cause)
@@ -155,6 +161,10 @@ class SequenceRunner:
                 if (found := attempt(candidate := _vary(original, seed))) and (best is None or found < best):
                     case, best = candidate, found
             return select(shrink([[str(index)] for index in range(len(case.moves))], differs, SHRINK_ATTEMPTS))
+
+
+def _shortened(outcome: Outcome) -> Outcome:
+    return Outcome(tuple(map(shorten, outcome.responses)), outcome.status)
 
 
 def _vary(case: GeneratedCase, seed: int) -> GeneratedCase:
@@ -182,7 +192,8 @@ def _review(result: StepResult) -> bool:
     assert result.comparison is not None
     found = [each for each in result.comparison.differences if not _varies_in_etcd(each, result)]
     result.comparison.differences = [
-        Difference(each.path, *each.excerpts(), each.note) for each in found[:MAX_DIFFERENCES]
+        Difference(each.path, *each.excerpts(), each.note, each.as_sent().excerpts())
+        for each in found[:MAX_DIFFERENCES]
     ]
     paths = {each.path for each in found}
     status = result.actual.status
@@ -209,4 +220,6 @@ def _reproduction(result: CaseResult, failed: StepResult) -> list[str]:
         lines.insert(
             0, f"# These revisions assume a store at revision 1. This server was at {offset + 1}, so add {offset}."
         )
+    if failed.follows_gap and failed.faults:
+        lines.insert(0, "# These revisions assume no gaps. Replace them with those that this server returns.")
     return lines + [f"# {each.describe()}" for each in failed.comparison.differences[:3]]

@@ -19,7 +19,7 @@ from . import watch_cache_moves as cache
 from .kubernetes_moves import Move
 
 EFFECT = "Depending on the difference, the API server can get wrong objects, lists, events or errors."
-NEED_OWN_SERVER = (kubernetes.restart, kubernetes.expiry_after_restart, kubernetes.follow_compactor)
+NEED_OWN_SERVER = (kubernetes.restart, kubernetes.expiry_after_restart)
 SeededMove = tuple[Move, int]
 
 
@@ -90,5 +90,7 @@ def _case(seed: int, name: str, keys: Sequence[bytes], *parts: Move | int, since
         moves += random.choices(list(weights), list(weights.values()), k=part) if isinstance(part, int) else [part]
     headers = {"kubernetes": EFFECT * is_kubernetes, "needs": "managed" * any(map(NEED_OWN_SERVER.__contains__, moves))}
     headers["since"] = since
+    if kubernetes.follow_compactor in moves:
+        headers["needs"] = "dedicated"
     seeded = [(move, random.getrandbits(32)) for move in moves]
     return GeneratedCase(Path(name), name, "A generated request sequence", headers, [], [], [], keys, seeded)

@@ -13,7 +13,7 @@ from ..execution.step_runner import StepResult
 from ..execution.watchers import watch_responses
 from ..kubernetes_versions import NEW_VERSION, is_new_transaction
 from ..terminal import pluralize
-from ..watch_stream_checker import TrackedWatcher
+from ..watch_stream_checker import TrackedWatcher, is_notification
 
 INDEX = re.compile(r"^\[\d+\]\.|\[\d+\]")
 MAX_REQUEST_LENGTH = 300
@@ -33,14 +33,20 @@ def by_cause(results: list[CaseResult]) -> dict[str, Failures]:
         rejection = ""
         cancellations: dict[TrackedWatcher | None, str] = {}
         for step in result.compared_steps:
-            if step.comparison and not step.comparison.same:
+            if step.comparison and not step.comparison.same and not step.faults:
+                groups["Revisions have gaps"].append((result, step))
+            elif step.faults:
                 if step.watcher and not cancellations.get(step.watcher):
                     cancellations[step.watcher] = _cancellation(step)
                 cause = rejection or cancellations.get(step.watcher) or _cause(step)
                 groups[cause].append((result, step))
-                if step.method in WRITES and step.actual.status and step.step.outcome and step.step.outcome.responses:
+                if is_rejected_write(step):
                     rejection = cause
     return dict(sorted(groups.items(), key=lambda group: -len(group[1])))
+
+
+def is_rejected_write(step: StepResult) -> bool:
+    return bool(step.method in WRITES and step.actual.status and step.step.outcome and step.step.outcome.responses)
 
 
 def affects_only_new_kubernetes(failures: Failures) -> bool:
@@ -49,14 +55,14 @@ def affects_only_new_kubernetes(failures: Failures) -> bool:
 
 def needs_new_kubernetes(result: CaseResult, failed: StepResult) -> bool:
     """Return whether only the new version sends the failed request, or an earlier write that got a wrong response."""
-    if not result.case.kubernetes_since:
+    if not (result.case.kubernetes_since and failed.faults):
         return False
     if failed.watcher and not failed.watcher.options.prev_kv:
         return True
     return any(
         each.step.line <= failed.step.line and is_new_transaction(decode_request(each.step)[1])
         for each in result.compared_steps
-        if each.comparison and not each.comparison.same
+        if each.faults
     )
 
 
@@ -111,4 +117,18 @@ def _cause(step: StepResult) -> str:
         return f"Unexpected error {code} {text[:100]!r}" if text else f"{step.method} unexpected status {code}"
     if field.startswith("header."):  # All RPCs share the header.
         return field
-    return f"{'HTTP' if ' ' in step.method else step.method} {field}"
+    return f"{'HTTP' if ' ' in step.method else step.method} {_direction(step, field) or field}"
+
+
+def _direction(step: StepResult, field: str) -> str:
+    """Say whether responses or the items of a list are missing or unexpected, because their causes differ."""
+    main = _main_difference(step)
+    counts = [re.fullmatch(r"(\d+)( items)?", each) for each in (main.recorded, main.actual)]
+    if not (counts[0] and counts[1] and (field == "messages" or counts[0][2])):
+        return ""
+    expected, actual = int(counts[0][1]), int(counts[1][1])
+    if field == "messages":
+        field, longer = "response", step.step.outcome if actual < expected else step.actual
+        if step.method == "Watch.Watch" and all(map(is_notification, watch_responses(longer))):
+            field = "progress notification"
+    return f"{'missing' if actual < expected else 'unexpected'} {field}"

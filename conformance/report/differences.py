@@ -10,6 +10,7 @@ from difflib import SequenceMatcher
 from html import escape
 
 from ..case_format.case import Outcome, ResponseMessage
+from ..case_format.compare import Difference
 from ..case_format.schema import rpc_for
 from ..case_format.write import describe
 from ..execution.runner import CaseResult
@@ -26,7 +27,7 @@ def differences(report: Report) -> str:
     """Render all differences, beginning with the most frequent cause."""
     groups = by_cause(report.results)
     if not groups:
-        return "<h2>Differences</h2><p>None.</p>" if report.same and not report.accepted else ""
+        return "<h2>Differences</h2><p>None.</p>" if report.same and not (report.accepted or report.warnings) else ""
     count = sum(map(len, groups.values()))
     return f"<h2>Differences ({pluralize(count, 'step')})</h2>" + "".join(
         _group(fields, found) for fields, found in groups.items()
@@ -35,7 +36,7 @@ def differences(report: Report) -> str:
 
 def _group(fields: str, found: list[tuple[CaseResult, StepResult]]) -> str:
     values = Counter(
-        (INDEX.sub("", item.path) + item.note, *item.excerpts())
+        (INDEX.sub("", item.path) + item.note, *item.as_sent().excerpts())
         for _, step in found
         if step.comparison is not None
         for item in step.comparison.differences
@@ -60,9 +61,9 @@ def _difference(result: CaseResult, step_result: StepResult) -> str:
     where = "".join(
         f"<tr><td>{escape(item.path + item.note)}</td><td><code>{escape(item.excerpts()[0])}</code></td>"
         f"<td><code>{escape(item.excerpts()[1])}</code></td></tr>"
-        for item in step_result.comparison.differences[:20]
+        for item in map(Difference.as_sent, step_result.comparison.differences[:20])
     )
-    recorded, actual = step_result.step.outcome, step_result.comparison.normalized or step_result.actual
+    recorded, actual = step_result.comparison.expected or step_result.step.outcome, step_result.comparison.sent
     lines = ([step_result.watcher.request] if step_result.watcher else []) + list(step_result.step.source)
     return (
         f"<section><h3>{escape(result.case.name)} <small>line {step_result.step.line}</small></h3>"

@@ -18,7 +18,9 @@ from .totals import Report
 def write_html(report: Report) -> str:
     """Return the conformance report as the text of an HTML page."""
     passed = "Only accepted differences" if report.accepted else "Matches etcd"
-    verdict = passed if report.same else "Differs from etcd"
+    if report.warnings:
+        passed = "Passed with warnings"
+    verdict = passed if report.same else "Differs from etcd" if report.failures else "Stopped early"
     how = "in the fields that Kubernetes reads" if report.kubernetes else "byte by byte"
     parts = [
         f"<p>{escape(report.summary())}. The responses were compared with those of etcd 3.7.1, {how}.</p>",
@@ -28,6 +30,7 @@ def write_html(report: Report) -> str:
         _section("Violated guarantees", ("Guarantee", "Observation"), list(report.violations.items())),
         *(_reproduction(result) for result in report.results if result.reproduction),
         differences(report),
+        _section("Warnings that are newer than the baseline", ("Cause", "Example"), report.warning_rows()),
         _section("Accepted differences", ("Step", "Field", "Actual"), report.accepted_entries),
         _matrix(report),
         _case_list("Cases that could not run to completion", [(r, r.error) for r in report.errored]),
@@ -93,7 +96,8 @@ def _allowed_differences(report: Report) -> str:
 
 def _cases(report: Report) -> str:
     rows = "".join(
-        f"<tr class={'same' if result.same else 'different'}><td>{escape(result.case.name)}</td>"
+        f"<tr class={'same' if result.same and not result.stop_reason else 'different'}>"
+        f"<td>{escape(result.case.name)}</td>"
         f"<td>{escape(result.case.title)}</td><td>{len(result.compared_steps)}</td><td>{result.seconds:.1f}</td></tr>"
         for result in report.ran
     )

@@ -28,6 +28,8 @@ def write_json(report: Report) -> str:
         "accepted_differences": [entry._asdict() for entry in report.accepted_entries],
         "profile": "kubernetes" if report.kubernetes else "full",
         "fixed": [entry._asdict() for entry in report.fixed],
+        "stopped": (stop := report.stopped_at) and {"case": stop.case.name, "reason": stop.stop_reason},
+        "warnings": [_case(result) for result in report.warnings],
         "cases": [_case(result) for result in report.results],
     }
     return json.dumps(document, indent=1, ensure_ascii=False) + "\n"
@@ -40,10 +42,10 @@ def _case(result: CaseResult) -> dict[str, Any]:
         "rules": result.case.rules,
         "title": result.case.title,
         "kubernetes": result.case.kubernetes_effect,
-        "same": result.same,
+        "same": result.same and not result.stop_reason,
         "skipped": result.skip_reason and IDENTIFIERS[result.skip_reason],
         "left_out": {IDENTIFIERS[reason]: count for reason, count in result.skip_counts.items()},
-        "broken": result.error,
+        "broken": result.error or result.stop_reason,
         "violations": result.violations,
         "reproduction": result.reproduction,
         "seconds": round(result.seconds, 3),
@@ -61,9 +63,10 @@ def _difference(step: StepResult) -> dict[str, Any]:
         "method": step.method,
         "step": "\n".join(step.step.source),
         "where": [
-            {"path": item.path, "recorded": item.recorded, "actual": item.actual}
+            {"path": item.path, "recorded": item.recorded, "actual": item.actual, "sent": item.as_sent().actual}
             for item in step.comparison.differences
         ],
         "recorded": render_outcome(step.step.outcome, step.method),
         "actual": render_outcome(step.comparison.normalized, step.method),
+        "sent": render_outcome(step.comparison.sent, step.method),
     }

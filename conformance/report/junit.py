@@ -5,7 +5,9 @@ from __future__ import annotations
 from xml.etree import ElementTree
 
 from ..baseline import describe_accepted
+from ..case_format.compare import Difference
 from ..execution.runner import CaseResult
+from ..kubernetes_versions import NEWER
 from .totals import Report
 
 
@@ -14,19 +16,16 @@ def write_junit(report: Report) -> str:
         "testsuite",
         name=f"conformance of {report.name}",
         tests=str(len(report.results)),
-        failures=str(
-            sum(1 for result in report.results if not result.same and not result.error and not result.skip_reason)
-        ),
-        errors=str(len(report.errored)),
+        failures=str(sum(not (each.same or each.error or each.stop_reason) for each in report.ran)),
+        errors=str(sum(bool(each.error or each.stop_reason) for each in report.ran)),
         skipped=str(len(report.skipped)),
         time=f"{sum(result.seconds for result in report.results):.3f}",
     )
     for result in report.results:
         _case(suite, result)
-    if report.accepted_entries:
-        ElementTree.SubElement(suite, "system-out").text = sanitize(
-            "\n".join(describe_accepted(report.accepted_entries))
-        )
+    warnings = [f"Warning ({NEWER}): {text}" for _, text in report.warning_rows()]
+    if lines := describe_accepted(report.accepted_entries) + warnings:
+        ElementTree.SubElement(suite, "system-out").text = sanitize("\n".join(lines))
     return to_xml(suite)
 
 
@@ -45,19 +44,19 @@ def _case(suite: ElementTree.Element, result: CaseResult) -> None:
         time=f"{result.seconds:.3f}",
         file=str(result.case.path),
     )
+    lines = [
+        f"line {step_result.step.line}: {step_result.method} {item.path}: expected {item.recorded}, got {item.actual}"
+        for step_result in result.compared_steps
+        if step_result.comparison is not None
+        for item in map(Difference.as_sent, step_result.comparison.differences)
+    ]
+    lines += [f"{name}: {text}" for name, text in result.violations.items()] + result.reproduction
     if result.skip_reason:
         ElementTree.SubElement(case, "skipped", message=result.skip_reason)
-    elif result.error:
-        ElementTree.SubElement(case, "error", message=sanitize(result.error))
+    elif result.error or result.stop_reason:
+        message = f"the run stopped at this case: {result.stop_reason}" if result.stop_reason else result.error
+        ElementTree.SubElement(case, "error", message=sanitize(message)).text = sanitize("\n".join(lines))
     elif not result.same:
-        lines = [
-            f"line {step_result.step.line}: {step_result.method} {item.path}: "
-            f"expected {item.recorded}, got {item.actual}"
-            for step_result in result.compared_steps
-            if step_result.comparison is not None
-            for item in step_result.comparison.differences
-        ]
-        lines += [f"{name}: {text}" for name, text in result.violations.items()] + result.reproduction
         failure = ElementTree.SubElement(case, "failure", message=sanitize(lines[0][:300]))
         failure.text = sanitize("\n".join(lines))
     if result.notes:

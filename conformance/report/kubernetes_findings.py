@@ -4,25 +4,32 @@ from __future__ import annotations
 
 from pyetcd.pb.kv_pb2 import Event
 
+from ..case_format.id_mapping import COMPACTOR_KEY
 from ..execution.kept_history import WRONG_DATA, expects_compaction
-from ..execution.kubernetes_requests_only import COMPACTOR_KEY
 from ..execution.runner import CaseResult
 from ..execution.step_runner import StepResult
 from ..execution.watchers import watch_responses
 from ..kubernetes_versions import Effect, Finding, guarantee_finding
 from ..watch_stream_checker import is_notification
-from .causes import needs_new_kubernetes
+from .causes import is_rejected_write, needs_new_kubernetes
 
 
 def findings(result: CaseResult) -> list[Finding]:
     name = result.case.name
     found = [guarantee_finding(each, name) for each in result.violations]
-    failed = [step for step in result.compared_steps if step.comparison and not step.comparison.same]
+    failed = []
+    for step in result.compared_steps:
+        failed += [step] * bool(step.faults)
+        if step.faults and is_rejected_write(step):  # The later steps expect that write.
+            break
     if _has_outlived_its_lease(failed):
-        return [Finding(Effect.WRONG_LEASE, name)]
-    found += [Finding(_effect(step), name, needs_new_kubernetes(result, step)) for step in failed]
+        found.append(Finding(Effect.WRONG_LEASE, name))
+    else:
+        found += [Finding(_effect(step), name, needs_new_kubernetes(result, step)) for step in failed]
     if result.error:
         found.append(Finding(Effect.UNFINISHED, name, bool(found) and all(each.is_new for each in found)))
+    if any(step.comparison and len(step.faults) < len(step.comparison.differences) for step in result.steps):
+        found.append(Finding(Effect.REVISION_GAPS, name))
     return found
 
 
@@ -39,7 +46,7 @@ def _has_outlived_its_lease(failed: list[StepResult]) -> bool:
 
 def _effect(step: StepResult) -> Effect:
     assert step.comparison and step.step.outcome
-    paths = {each.path for each in step.comparison.differences}
+    paths = {each.path for each in step.faults}
     if step.has_true_history:
         return Effect.KEPT_HISTORY
     if WRONG_DATA in paths:

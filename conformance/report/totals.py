@@ -14,18 +14,18 @@ from ..kubernetes_versions import (
     BASE_VERSION,
     NEW_GUARANTEE_SUFFIX,
     NEW_VERSION,
-    Effect,
+    NEWER,
     Finding,
     describe_coverage,
     version_verdicts,
     worst,
 )
-from ..skip_reasons import MAY_BE_PROXY, NOT_USED_BY_KUBERNETES
+from ..skip_reasons import MAY_BE_PROXY, NEEDS_DEDICATED_CLUSTER, NOT_USED_BY_KUBERNETES
 from ..terminal import pluralize
-from .causes import affects_only_new_kubernetes, by_cause
+from .causes import affects_only_new_kubernetes, by_cause, describe_cause
 from .kubernetes_findings import findings
 
-COMPACTION_CASE = "kubernetes/compacted"
+COMPACTION_CASE, COMPACTOR_CASE = "kubernetes/compacted", "kubernetes/compactor"
 
 
 @dataclass
@@ -42,32 +42,28 @@ class Report:
     accepted: int = 0  # the number of differences that a baseline accepted
     accepted_entries: list[Entry] = field(default_factory=list)
     fixed: list[Entry] = field(default_factory=list)
-    has_old_baseline: bool = False  # the baseline is older than the tests for Kubernetes 1.38
-    checks_all_fields: bool = True  # false if the baseline is older than the guarantee well_formed
-    may_be_proxy: bool = False
-    findings_before_baseline: list[Finding] = field(default_factory=list)
+    needs_dedicated_cluster: bool = False  # the server is an endpoint, and --dedicated-cluster is missing
+    accepted_findings: list[Finding] = field(default_factory=list)
+    warnings: list[CaseResult] = field(default_factory=list)  # the findings that are newer than the baseline
 
     def kubernetes_effects(self) -> list[tuple[str, str, str]]:
-        """Return ``(name, effect on Kubernetes, command to rerun the case)`` for the failed cases.
+        """Return ``(name, observed effect on Kubernetes, command to rerun the case)`` for the failed cases.
 
-        A generated sequence has no specific effect, so it is listed with the causes that no earlier case has.
+        A generated sequence is listed only if it has a cause that no earlier case has.
         """
         effects, shown = [], set[str]()
         for result in self.results if self.kubernetes else ():
             case, causes = result.case, [each for each in by_cause([result]) if each not in shown]
             shown.update(causes)
-            effect, found = case.kubernetes_effect, findings(result)
-            is_new, main = all(each.is_new for each in found), worst(found)
-            is_other = main and main.effect in (Effect.KEPT_HISTORY, Effect.WRONG_HISTORY)
-            if main and (is_other or not effect or (case.kubernetes_since and not is_new)):
-                effect = f"{main.effect.value[0].upper()}{main.effect.value[1:]}."
-            if case.name.startswith("generated/") and not result.error:
-                subject = f"Kubernetes {case.kubernetes_since}" if is_new else "The API server"
-                effect = f"{subject} can meet these differences: {'; '.join(causes)}." if causes else ""
-            if result.violations and all(name.endswith(NEW_GUARANTEE_SUFFIX) for name in result.violations):
+            main = worst(found := findings(result))
+            if main is None or (case.group == "generated" and not (causes or result.error)):
+                continue
+            effect = f"{main.effect.value[0].upper()}{main.effect.value[1:]}."
+            if causes and case.group == "generated":
+                effect += f" The differences are: {'; '.join(causes)}."
+            if all(each.is_new for each in found):
                 effect += f" This affects only Kubernetes {NEW_VERSION}."
-            if effect and not result.same:
-                effects.append((case.name, effect, self.command + f" --only {case.name}" * (case is not START_CASE)))
+            effects.append((case.name, effect, self.command + f" --only {case.name}" * (case is not START_CASE)))
         return effects
 
     @property
@@ -96,11 +92,23 @@ class Report:
 
     @property
     def same(self) -> bool:
-        return all(result.same for result in self.ran)
+        return all(result.same for result in self.ran) and not self.stopped_at
+
+    @property
+    def stopped_at(self) -> CaseResult | None:
+        return next((result for result in self.results if result.stop_reason), None)
+
+    @property
+    def has_results(self) -> bool:
+        return bool(self.compared_steps or self.is_checked)
+
+    @property
+    def failures(self) -> int:
+        return _count_failures(self.results)
 
     @property
     def covers_new_kubernetes(self) -> bool:
-        has_case = any(result.case.kubernetes_since for result in self.ran)
+        has_case = any(result.case.kubernetes_since and result.steps for result in self.ran)
         return has_case or any(name.endswith(NEW_GUARANTEE_SUFFIX) for name in self.is_checked)
 
     def _kubernetes_coverage(self, failures: int) -> str:
@@ -110,18 +118,20 @@ class Report:
         return describe_coverage(self._tested_versions(), failures, new_failures, self._compaction_advice())
 
     def _tested_versions(self) -> list[str]:
-        has_base = any(not result.case.kubernetes_since for result in self.ran)
+        has_base = any(not each.case.kubernetes_since and (each.steps or not each.stop_reason) for each in self.ran)
         return [BASE_VERSION] * has_base + [NEW_VERSION] * self.covers_new_kubernetes
 
     def _compaction_advice(self) -> str:
-        """Say how to test a read and a watch at a compacted revision, or return "" if the run has tested both."""
+        """Say how to test the compactor's transaction and requests at a compacted revision, or return "" if done."""
         tested = {each.method for each in self.compared_steps if expects_compaction(each.step, each.method)}
-        if tested >= {"KV.Range", "Watch.Watch"}:
+        has_compactor = any("dedicated" in each.case.needs and each.steps for each in self.results)
+        is_tested = {COMPACTION_CASE: tested >= {"KV.Range", "Watch.Watch"}, COMPACTOR_CASE: has_compactor}
+        if not (missing := [name for name, state in is_tested.items() if not state]):
             return ""
-        is_selected = any(result.case.name == COMPACTION_CASE for result in self.results)
-        steps = ["pass --dedicated-cluster if nobody else uses the cluster"] * self.may_be_proxy
-        steps += [f"select the case with --only {COMPACTION_CASE}"] * (not is_selected)
-        return ", and ".join(steps) or f"fix the failure that has stopped {COMPACTION_CASE}"
+        options = [f"--only {name}" for name in missing if all(each.case.name != name for each in self.results)]
+        steps = ["pass --dedicated-cluster if nobody else uses the cluster"] * self.needs_dedicated_cluster
+        steps += [f"select the {'cases' if options[1:] else 'case'} with {' '.join(options)}"] * bool(options)
+        return ", and ".join(steps) or f"let {missing[0]} run to its end"
 
     @property
     def findings(self) -> list[Finding]:
@@ -131,8 +141,22 @@ class Report:
         """Return the worst effect on each version, if the run has used the Kubernetes profile."""
         if not self.kubernetes:
             return {}
-        has_compaction = not self._compaction_advice()
-        return version_verdicts(self.findings, self._tested_versions(), has_compaction, self.findings_before_baseline)
+        return version_verdicts(
+            self.findings,
+            self._tested_versions(),
+            has_compaction=not self._compaction_advice(),
+            accepted=self.accepted_findings,
+            warnings=[each for result in self.warnings for each in findings(result)],
+            has_stopped=bool(self.stopped_at),
+        )
+
+    def warning_rows(self) -> list[tuple[str, str]]:
+        """Return the cause and an example of each finding that is newer than the baseline."""
+        rows = [(cause, describe_cause(cause, found)) for cause, found in by_cause(self.warnings).items()]
+        for result in self.warnings:
+            rows += [(name, f"{result.case.name}: {text}") for name, text in result.violations.items()]
+            rows += [("The case could not run", f"{result.case.name}: {result.error}")] * bool(result.error)
+        return rows
 
     def allowed_counts(self) -> Counter[str]:
         """Return how often each field differed from etcd in a way that conformance/declared.toml allows."""
@@ -145,6 +169,9 @@ class Report:
         share = 100.0 * equal / len(steps) if steps else 0.0
         matching = "match or have accepted differences" if self.accepted else f"match ({share:.2f}%)"
         text = f"{self.name} ({self.version}): {equal} of {len(steps)} steps {matching}"
+        if self.warnings:
+            matching = f"match, or have differences that are accepted or {NEWER}"
+            text = f"{self.name} ({self.version}): {equal} of {len(steps)} steps {matching}"
         if self.is_checked and not steps:
             text = f"{self.name} ({self.version}): {pluralize(sum(self.is_checked.values()), 'guarantee')} checked"
         text += f" in {pluralize(len(self.ran), 'case')}"
@@ -156,12 +183,18 @@ class Report:
 
     def verdict(self) -> str:
         """Return one line that says whether the server passed, and what was not tested."""
-        text = f"PASS: The server {'has no differences from' if self.accepted else 'matches'} {self.reference}"
-        failures = len(by_cause(self.results)) + len(self.violations) + bool(self.errored)
-        if not self.same:
+        exceptions = [pluralize(self.accepted, "accepted difference")] * bool(self.accepted)
+        if warnings := _count_failures(self.warnings):
+            exceptions.append(f"{pluralize(warnings, 'warning')} from checks that are {NEWER}")
+        text = f"PASS: The server {'has no differences from' if exceptions else 'matches'} {self.reference}"
+        if failures := self.failures:
             text = f"FAIL: The server differs from {self.reference} in {pluralize(failures, 'way')}"
-        if self.accepted:
-            text += f", apart from {pluralize(self.accepted, 'accepted difference')}"
+        elif self.stopped_at:
+            text = f"INCOMPLETE: The finished cases found no difference from {self.reference}"
+        if exceptions:
+            text += f", apart from {' and '.join(exceptions)}"
+        if stop := self.stopped_at:
+            text += f". The run stopped at {stop.case.name}: {stop.stop_reason.rstrip('.')}"
         skipped = [result for result in self.skipped if result.skip_reason != NOT_USED_BY_KUBERNETES]
         tested = {result.case.group for result in self.ran}
         names = sorted({result.case.group for result in skipped})
@@ -174,16 +207,13 @@ class Report:
             f"Kubernetes {NEW_VERSION}": self.kubernetes and not self.covers_new_kubernetes,
             f"{pluralize(len(skipped), 'skipped case')} ({groups})": len(skipped),
             "locks, elections, authentication, alarms and compaction (see --dedicated-cluster)": may_be_proxy,
-            "the compactor's transaction (use --server)": self.kubernetes
-            and any(result.case.name == "kubernetes/compactor" for result in skipped),
+            "the compactor's transaction (see --dedicated-cluster)": any(
+                result.skip_reason == NEEDS_DEDICATED_CLUSTER for result in skipped
+            ),
             pluralize(steps, "skipped step"): steps,
             f"the rest of {pluralize(unfinished, 'unfinished case')}": unfinished,
             pluralize(self.unselected, "unselected case"): self.unselected,
             "concurrent clients": "linearizable" not in self.is_checked,
-            "conflicts, counts, streamed lists and leases under load (update the baseline)": not self.checks_all_fields
-            and bool(self.is_checked),
-            "slow readers and decreasing progress under load (update the baseline)": self.has_old_baseline
-            and bool(self.is_checked),
             **{f"the guarantee {name}": not state for name, state in self.is_checked.items()},
             "whether periodic progress notifications arrive": not any(
                 each.case.tests_periodic_progress for each in self.ran
@@ -191,7 +221,7 @@ class Report:
             "connections that last over a minute": True,
             "fault injection (use hunt)": True,
         }
-        versions = f" {self._kubernetes_coverage(failures)}" if self.kubernetes and self.ran else ""
+        versions = f" {self._kubernetes_coverage(failures)}" if self.kubernetes and self.has_results else ""
         return f"{text}.{versions} Not tested: {', '.join(gap for gap, applies in gaps.items() if applies)}."
 
     def skip_messages(self) -> list[str]:
@@ -207,6 +237,11 @@ class Report:
             if result.error or result.skip_reason:
                 return result.error or result.skip_reason
         return "the selected test cases have no responses to check"
+
+
+def _count_failures(results: list[CaseResult]) -> int:
+    violations = {name for result in results for name in result.violations}
+    return len(by_cause(results)) + len(violations) + any(result.error for result in results)
 
 
 def _count(reason: str, cases: int, steps: int) -> str:

@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 import time
-from contextlib import closing
+from functools import partial
 from pathlib import Path
 
 from pyetcd.launch.program import NotReady
 
 from ..case_format.case import Case
-from ..execution.runner import CaseResult
+from ..execution.runner import CaseResult, close_session, closing_on_error
 from ..targets.target import Target
 from .command import CHECKS, check_concurrency, exercised_guarantees
+from .older_checks import findings_without
 from .workload import WorkloadConfig
 
 SECONDS = 4.0
@@ -20,24 +21,23 @@ EFFECT = "Concurrent requests fail or overwrite each other, or the watch cache m
 STRESS_CASE = Case(Path(NAME), NAME, "Concurrent clients and watchers", {"kubernetes": EFFECT}, [], [])
 
 
-def run_stress_case(
-    target: Target, seed: int, kubernetes: bool, has_old_baseline: bool = False, checks_all_fields: bool = True
-) -> CaseResult:
-    start, load = (
-        time.monotonic(),
-        WorkloadConfig(seed=seed, kubernetes=kubernetes, checks_all_fields=checks_all_fields),
-    )
+def run_stress_case(target: Target, seed: int, kubernetes: bool) -> CaseResult:
+    start, load = time.monotonic(), WorkloadConfig(seed=seed, kubernetes=kubernetes)
     try:
-        with closing(target.session(STRESS_CASE)) as session:
-            run, violations = check_concurrency(session, [session.address], load, SECONDS, has_old_baseline)
+        session = target.session(STRESS_CASE)
     except NotReady as error:
         return CaseResult(STRESS_CASE, error=error.sentence)
+    with closing_on_error(session):
+        run, violations = check_concurrency(session, [session.address], load, SECONDS)
     checked = exercised_guarantees(run) | set(violations) | run.new_guarantees
-    return CaseResult(
+    result = CaseResult(
         STRESS_CASE,
-        seconds=time.monotonic() - start,
         violations={name: "; ".join(messages[:3]) for name, messages in violations.items()},
         request_errors=list(run.errors),
         unconfirmed=run.unconfirmed,
         is_checked={name: name in checked for name in (*CHECKS, "log", *sorted(run.new_guarantees))},
+        found_without=partial(findings_without, run) if violations else None,
     )
+    close_session(session, result)
+    result.seconds = time.monotonic() - start
+    return result

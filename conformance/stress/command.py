@@ -6,7 +6,7 @@ import argparse
 import threading
 import time
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Container, Iterable, Sequence
 from contextlib import closing
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -17,6 +17,7 @@ import grpc
 from pyetcd.pb import rpc_pb2
 from rich.console import Console
 
+from ..additions import Addition
 from ..case_format.case import Case
 from ..case_format.compare import Difference
 from ..case_format.requests import compare_and_swap_txn
@@ -40,10 +41,11 @@ from ..targets.target import (
     restore_external_servers,
 )
 from ..terminal import pluralize, terminal
+from ..watch_stream_checker import Rule
 from ..wire.client import Credentials, connect, describe_error
-from ..wire.probe_endpoint import ONLY_KUBERNETES, CannotTest, serves_only_kubernetes
+from ..wire.probe_endpoint import ONLY_KUBERNETES, CannotTest, ServerInUse, serves_only_kubernetes
 from .conflicts import find_false_conflict
-from .history import CONFLICT, NEVER, Operation, WatchHistory, Write, transaction_keys
+from .history import NEVER, Operation, WatchHistory, Write, transaction_keys
 from .ignored_versions import without_versions
 from .kubernetes_workload import KubernetesClient, WatchCacheClient, kubernetes_watchers
 from .linearizability import locate_violation
@@ -66,6 +68,7 @@ from .workload import (
 
 ERROR_FREE, EXCLUSIVE = "error_free", "exclusive"
 CHECKS = ("linearizable", EXCLUSIVE, ERROR_FREE, WELL_FORMED, *GUARANTEES)
+SLOW_READER = "slow reader"
 NEW_VERSION_SHARE = 0.2  # of the duration, in the Kubernetes profile
 
 
@@ -87,6 +90,12 @@ class Run:
     races: int = 0  # the number of completed rounds of conflicting requests
     new_guarantees: set[str] = field(default_factory=set)  # those that the requests of Kubernetes 1.38 exercised
     unconfirmed: set[str] = field(default_factory=set)  # violated only by those requests, but not in both attempts
+    later_parts: list[Run] = field(default_factory=list)  # with the requests of Kubernetes 1.38
+    origins: set[tuple[str, Addition | None]] = field(default_factory=set)  # see ``note``
+
+    def note(self, findings: Iterable[str], addition: Addition | None = None) -> None:
+        """Record which checks have found errors, or violations that the history does not show."""
+        self.origins.update((each, addition) for each in findings)
 
 
 def stress(arguments: argparse.Namespace) -> int:
@@ -101,18 +110,25 @@ def stress(arguments: argparse.Namespace) -> int:
             if wrong := initial_violations(channel):  # A write would hide this fault from the next run.
                 print_results(terminal(), Run(0, kubernetes=arguments.kubernetes), _listed(wrong))
                 return 1
-    with (
-        restore_external_servers(target),
-        closing(target.session(Case(Path("stress"), "stress", "", {}, [], []))) as session,
-    ):
-        with connect(session.address, session.credentials) as channel:
-            is_limited = not arguments.full and serves_only_kubernetes(channel)
-            wrong = first_write_violations(target) | initial_violations(channel)
-        load = replace(load, kubernetes=arguments.kubernetes or is_limited)
-        if load.kubernetes and not arguments.kubernetes:
-            terminal().print(ONLY_KUBERNETES)
-        run, violations = check_concurrency(session, addresses or [session.address], load, arguments.seconds)
-    return 0 if print_results(terminal(), run, _listed(wrong) | violations) else 1
+    violations: dict[str, list[str]] = {}
+    try:
+        with (
+            restore_external_servers(target),
+            closing(target.session(Case(Path("stress"), "stress", "", {}, [], []))) as session,
+        ):
+            with connect(session.address, session.credentials) as channel:
+                is_limited = not arguments.full and serves_only_kubernetes(channel)
+                wrong = first_write_violations(target) | initial_violations(channel)
+            load = replace(load, kubernetes=arguments.kubernetes or is_limited)
+            if load.kubernetes and not arguments.kubernetes:
+                terminal().print(ONLY_KUBERNETES)
+            run, found = check_concurrency(session, addresses or [session.address], load, arguments.seconds)
+            violations = _listed(wrong) | found
+    except (CannotTest, KeyboardInterrupt) as error:
+        if violations and not isinstance(error, ServerInUse):  # Only the cleanup has failed.
+            print_results(terminal(), run, violations)
+        raise
+    return 0 if print_results(terminal(), run, violations) else 1
 
 
 def _listed(violations: dict[str, str]) -> dict[str, list[str]]:
@@ -120,18 +136,12 @@ def _listed(violations: dict[str, str]) -> dict[str, list[str]]:
 
 
 def check_concurrency(
-    session: Session, addresses: Sequence[str], load: WorkloadConfig, seconds: float, has_old_baseline: bool = False
+    session: Session, addresses: Sequence[str], load: WorkloadConfig, seconds: float
 ) -> tuple[Run, dict[str, list[str]]]:
-    """Run the stress test, and return the violations.
-
-    The Kubernetes profile adds the requests of 1.38 at the end. ``has_old_baseline`` leaves out those requests, the
-    slow readers and the check for decreasing progress, so that the baseline stays valid.
-    """
-    has_second_part = load.kubernetes and not has_old_baseline
-    later = seconds * NEW_VERSION_SHARE * has_second_part
-    first = replace(load, slow_readers=not has_old_baseline, allows_stale_progress=has_old_baseline)
-    run, violations = _check_workload(session, addresses, first, seconds - later)
-    if not has_second_part:
+    """Run the stress test, and return the violations. The Kubernetes profile adds the requests of 1.38 at the end."""
+    later = seconds * NEW_VERSION_SHARE * load.kubernetes
+    run, violations = _check_workload(session, addresses, replace(load, slow_readers=True), seconds - later)
+    if not load.kubernetes:
         return run, violations
     if run.watches and not any(watch.complete for watch in run.watches):  # That violation is already reported.
         load = replace(load, progress_timeout=LATE_EVENT_SECONDS)
@@ -141,6 +151,7 @@ def check_concurrency(
         mixed = replace(load, uses_watch_cache=True, prefix=load.prefix[:-1] + suffix)
         part, found = _check_workload(session, addresses, mixed, later)
         run.new_guarantees |= {name + NEW_GUARANTEE_SUFFIX for name in exercised_guarantees(part)}
+        run.later_parts.append(part)
         run.errors += part.errors
         run.new_errors += part.new_errors
         observed.update(found)
@@ -163,45 +174,59 @@ def _check_workload(
     created = created_by(session)
     created.keys.update(key for each in range(load.keys) for key in transaction_keys(load.prefix + b"%d" % each))
     created.keys.update([load.marker_key, *map(load.own_key, range(load.clients))])
-    run, violations = Run(0, kubernetes=load.kubernetes), {}
+    run, violations = Run(0, kubernetes=load.kubernetes), dict[str, list[str]]()
     stalled, checker = None, ResponseChecker(load.kubernetes)
     members = partial(FailoverClient, addresses, session.credentials, checker=checker)
+    phase: Addition | None = None
     try:
         if load.slow_readers:
             stalled = StalledReader(members(small_window=True), load, current_revision(members(), load) + 1)
         with closing(PagingClient(load.clients, members(), load)) as pager:
             run = run_workload(addresses, session.credentials, load, lambda: pager.run_for(seconds), checker)
         run.errors += pager.errors
+        _note_errors(run, pager)
         run.history += pager.history
         has_races = load.clients > 1 and not load.uses_watch_cache
         with closing(Races(addresses, session.credentials, load, created, checker)) as races:
-            for _ in range(min(MAX_ROUNDS, ceil(seconds * ROUNDS_PER_SECOND)) if has_races else 0):
-                races.run_round()
-                run.races += 1
+            try:
+                for _ in range(min(MAX_ROUNDS, ceil(seconds * ROUNDS_PER_SECOND)) if has_races else 0):
+                    races.run_round()
+                    run.races += 1
+            finally:
+                violations = {EXCLUSIVE: races.rare_failures[:1]} if races.rare_failures else {}
+                run.errors += races.rare_errors
+                run.note([*violations, *races.rare_errors], Addition.ALL_FIELDS)
+        phase = Addition.NEW_KUBERNETES
         if stalled and run.log and run.reader:  # Without a log, watches do not work at all.
             created.keys.update(stalled.keys)
             log = stalled.fill_backlog(members(), run.log, seconds, run.reader)
-            violations = _listed(stalled.check(log, lambda: current_revision(members(), load)))
-            violations |= _later_violations(run, log, races.writes + stalled.writes)
+            later = _listed(stalled.check(log, lambda: current_revision(members(), load)))
+            later |= _later_violations(run, log, races.writes + stalled.writes)
+            violations |= later
+            run.note(later, phase)
     except WrongRaceResult as wrong:
-        violations[EXCLUSIVE] = [str(wrong)]
+        violations.setdefault(EXCLUSIVE, []).append(str(wrong))
+        run.note([EXCLUSIVE], phase)
     except grpc.RpcError as error:
-        run.errors[f"a request failed with {describe_error(error)}"] += 1
+        run.errors[text := f"a request failed with {describe_error(error)}"] += 1
+        run.note([text], phase)
     finally:
         if stalled:
             stalled.close()
-    if not load.checks_all_fields:
-        run.history = [op for op in run.history if op.kind != CONFLICT]
     violations = merge_violations(find_violations(run), violations)
-    if not load.checks_all_fields:
-        run.checker = None
-        violations = {name: texts for name, texts in violations.items() if not name.startswith(WELL_FORMED)}
-    elif run.reader:
+    if run.reader:
         run.errors.update(run.reader.errors)
+        run.note(run.reader.errors, Addition.ALL_FIELDS)
+    run.note([ERROR_FREE + NEW_GUARANTEE_SUFFIX, *run.new_errors] * bool(run.new_errors))
     for name, errors in ((ERROR_FREE, run.errors), (ERROR_FREE + NEW_GUARANTEE_SUFFIX, run.new_errors)):
         if errors:
             violations[name] = [f"{text} ({pluralize(count, 'time')})" for text, count in errors.most_common()]
     return run, violations
+
+
+def _note_errors(run: Run, client: Client) -> None:
+    run.note(client.common_errors)
+    run.note(client.errors, Addition.ALL_FIELDS)
 
 
 def _later_violations(run: Run, log: RevisionLog, writes: list[Write]) -> dict[str, list[str]]:
@@ -267,15 +292,13 @@ def run_workload(
     def members(first: int = 0, small_window: bool = False) -> FailoverClient:
         return FailoverClient(addresses, credentials, first, small_window, checker)
 
-    run = Run(current_revision(members(), load), kubernetes=load.kubernetes, reader=log_reader(load), checker=checker)
+    run = Run(current_revision(members(), load), kubernetes=load.kubernetes, reader=log_reader(), checker=checker)
     stop, end, last = threading.Event(), threading.Event(), [0]
     callers = [_client_class(load, number)(number, members(number), load) for number in range(load.clients)]
     run.watches = (kubernetes_watchers if load.kubernetes else default_watchers)(load, run.start + 1)
-    for watch in run.watches:
-        watch.allows_stale_progress = load.allows_stale_progress
     watchers = [Watcher(one, members(at), load.seed + at, reconnects=at % 2 == 1) for at, one in enumerate(run.watches)]
     slow = WatchHistory(
-        "slow reader",
+        SLOW_READER,
         load.prefix,
         load.range_end,
         run.start + 1,
@@ -316,9 +339,12 @@ def run_workload(
     run.history = sorted((one for caller in callers for one in caller.history), key=lambda one: one.start)
     run.errors = sum((caller.errors for caller in callers), Counter[str]())
     run.new_errors = sum((caller.new_errors for caller in callers), Counter[str]())
+    for caller in callers:
+        _note_errors(run, caller)
     # A server may disconnect a slow reader, which then resumes.
     for watch in run.watches:
         (run.new_errors if watch.is_new else run.errors).update(watch.errors if watch is not slow else ())
+        run.note(watch.errors if watch is not slow else ())
     for watcher in watchers:
         watcher.cancel()
     check_stream_revisions(run, mark, lambda: current_revision(members(), load))
@@ -337,7 +363,7 @@ def check_stream_revisions(run: Run, known: int, read_revision: Callable[[], int
 def _client_class(load: WorkloadConfig, number: int) -> type[Client]:
     if load.kubernetes:  # The older requests show whether a violation needs the new ones.
         return WatchCacheClient if load.uses_watch_cache and number % 3 != 2 else KubernetesClient
-    return KubernetesClient if load.checks_all_fields and number % 4 == 3 else TransactionClient
+    return KubernetesClient if number % 4 == 3 else TransactionClient
 
 
 def default_watchers(load: WorkloadConfig, start: int) -> list[WatchHistory]:
@@ -402,19 +428,19 @@ def store_violations(run: Run) -> dict[str, list[str]]:
     message, suspects = locate_violation(history, log, run.last)
     if any(op.is_new for op in suspects):  # This violation must not hide one of the older requests.
         found["linearizable" + NEW_GUARANTEE_SUFFIX] = [message]
-        history = [_as_unjudged_write(op) if op.is_new else op for op in history]
+        history = [as_unjudged_write(op) if op.is_new else op for op in history]
         message, _ = locate_violation(history, log, run.last)
     if message := message or find_false_conflict(history, log):
         found["linearizable"] = [message]
     return found
 
 
-def _as_unjudged_write(op: Operation) -> Operation:
+def as_unjudged_write(op: Operation) -> Operation:
     """Remove the response and the comparison, so that the write can only explain its event."""
     return replace(op, kind="put" if op.kind == "cas" else op.kind, result=None, end=NEVER)
 
 
-def watch_violations(run: Run) -> dict[str, list[str]]:
+def watch_violations(run: Run, ignored: Container[Rule] = ()) -> dict[str, list[str]]:
     found: dict[str, list[str]] = {}
     for watch in filter(None, [*run.watches, run.reader]):
         suffix = NEW_GUARANTEE_SUFFIX * watch.is_new
@@ -422,7 +448,7 @@ def watch_violations(run: Run) -> dict[str, list[str]]:
             found.setdefault("bookmarkable" + suffix, []).append(
                 f"watcher {watch.name!r}: no progress notification reached revision {run.last}"
             )
-        for name, message in check_watch(watch, run.log, run.last, run.compacted).items():
+        for name, message in check_watch(watch, run.log, run.last, run.compacted, ignored).items():
             found.setdefault(name + suffix, []).append(f"watcher {watch.name!r}: {message}")
     return found
 

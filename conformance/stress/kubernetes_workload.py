@@ -41,6 +41,12 @@ class KubernetesClient(Client):
         key = self._load.own_key(self.number)
         return self.call(self._random.choice(("cas", "delete") if self._mods.get(key) else ("cas", "cas", "get")), key)
 
+    def _is_rare(self, op: Operation) -> bool:
+        return super()._is_rare(op) or self._is_create_or_update(op) or not self._load.kubernetes
+
+    def _is_create_or_update(self, op: Operation) -> bool:
+        return op.kind == "cas" and not op.expected and self._count % 4 == 0
+
     def _cas(self, op: Operation) -> list[Operation]:
         return self._compare_and_swap(op, rpc_pb2.RequestOp(request_put={"key": op.key, "value": op.value}))
 
@@ -52,7 +58,7 @@ class KubernetesClient(Client):
         request = compare_and_swap_txn(op.key, op.expected, change)
         if op.is_new:
             request.ClearField("failure")
-        elif not op.expected and self._load.checks_all_fields and self._count % 4 == 0:  # This is a create-or-update.
+        elif self._is_create_or_update(op):
             request.failure.add(request_range={"key": op.key})
         response = self._send("KV/Txn", request, rpc_pb2.TxnResponse)
         revision = response.header.revision

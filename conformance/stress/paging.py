@@ -30,7 +30,7 @@ class PagingClient(Client):
     def _other_lists(self) -> list[tuple[str, dict[str, Any]]]:
         pinned = {"revision": self._page_revision}
         empty = {**pinned, "key": self._load.prefix + b"z\0", "limit": 2}  # No client writes a later key.
-        lists: list[tuple[str, dict[str, Any]]] = [
+        return [
             ("Range", pinned),
             ("Range", {**pinned, "key": self._keys[0] + b"\0", "limit": 2}),
             ("Range", empty),
@@ -42,7 +42,10 @@ class PagingClient(Client):
             ("RangeStream", {**pinned, "key": self._keys[0] + b"\0", "limit": 2}),
             ("RangeStream", empty),
         ]
-        return lists if self._load.checks_all_fields else lists[:1]
+
+    def _is_rare(self, op: Operation) -> bool:
+        turn, is_first_page = divmod(self._count, 2)
+        return not is_first_page and turn % len(self._other_lists()) > 0
 
     def _list(self, op: Operation) -> list[Operation]:
         turn, is_first_page = divmod(self._count, 2)
@@ -63,8 +66,8 @@ class PagingClient(Client):
         if not request.revision:
             return [listed]
         # The data is older than the call, but the header has the current revision.
-        header = replace(op, kind="header", key=request.key, result=(response.header.revision,))
-        return [replace(listed, start=-NEVER), *[header] * self._load.checks_all_fields]
+        header = replace(op, kind="header", key=request.key, result=(response.header.revision,), is_rare=True)
+        return [replace(listed, start=-NEVER), header]
 
     def _stream(self, request: RangeRequest) -> Any:
         try:

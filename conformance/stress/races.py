@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import threading
+from collections import Counter
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
@@ -16,7 +17,7 @@ from ..case_format.requests import compare_and_swap_txn
 from ..case_format.schema import rpc_for
 from ..response_checker import ResponseChecker
 from ..targets.external.created_resources import CreatedResources
-from ..wire.client import Credentials
+from ..wire.client import Credentials, describe_error
 from ..wire.probe_endpoint import is_unimplemented
 from .history import Pair, Write
 from .workload import FailoverClient, WorkloadConfig, to_pair
@@ -50,6 +51,9 @@ class Races:
         ]
         self._pool = ThreadPoolExecutor(self._count)
         self.writes: list[Write] = []  # of the keys that watchers receive
+        # The checks of Addition.ALL_FIELDS raise nothing, so that they cannot hide an older check's failure.
+        self.rare_failures: list[str] = []
+        self.rare_errors: Counter[str] = Counter()
         self._revision = 0  # the highest revision in the responses so far
 
     def close(self) -> None:
@@ -67,8 +71,13 @@ class Races:
         pair = None
         for action, changes in (("creates", puts), ("updates", puts), ("deletes", deletes)):
             pair = self._compare_and_swap(f"{action} of {key.decode()}", key, pair, changes)
-        if self._load.checks_all_fields and self._rounds <= LEASED_ROUNDS:
-            self._leased_creations()
+        try:
+            if self._rounds <= LEASED_ROUNDS:
+                self._leased_creations()
+        except WrongRaceResult as wrong:
+            self.rare_failures.append(str(wrong))
+        except grpc.RpcError as error:
+            self.rare_errors[f"a request failed with {describe_error(error)}"] += 1
         if not self._load.kubernetes:
             self._unconditional_writes(key)
             self._leases(key, FIRST_LEASE + self._rounds)
@@ -118,9 +127,10 @@ class Races:
         except grpc.RpcError as error:
             if not is_unimplemented(error):
                 raise
-            grants = []
-        self._created.leases.update(each.ID for each in grants)
-        self._created.unnamed_leases.subtract(ttls)  # Any other lease with such a TTL belongs to another client.
+            self._created.unnamed_leases.subtract(ttls)
+            return []
+        for ttl, grant in zip(ttls, grants, strict=True):
+            self._created.record_grant(ttl, grant)
         return grants
 
     def _unconditional_writes(self, key: bytes) -> None:
@@ -129,8 +139,8 @@ class Races:
         if (versions := [each.prev_kv.version for each in puts]) != list(range(self._count)):
             raise WrongRaceResult(f"simultaneous puts of {key.decode()} replaced the versions {versions}")
         pairs = [Pair(b"", puts[0].header.revision, each.header.revision, at) for at, each in enumerate(puts[:-1], 1)]
-        if [to_pair(each.prev_kv) for each in puts[1:]] != pairs and self._load.checks_all_fields:
-            raise WrongRaceResult(f"simultaneous puts of {key.decode()} did not return each other as prev_kv")
+        if [to_pair(each.prev_kv) for each in puts[1:]] != pairs:
+            self.rare_failures.append(f"simultaneous puts of {key.decode()} did not return each other as prev_kv")
         deletes = self._race([("KV.DeleteRange", rpc.DeleteRangeRequest(key=key))] * self._count)
         _only_winner(f"deletes of {key.decode()}", [each.deleted for each in deletes])
 
@@ -139,8 +149,10 @@ class Races:
         grant: Request = "Lease.LeaseGrant", rpc.LeaseGrantRequest(ID=lease, TTL=TTL)
         grants = self._race([grant] * self._count, "lease already exists")
         won = grants[_only_winner(f"grants of lease {lease}", grants)]
-        if (found := (won.ID, won.TTL, won.error)) != (lease, TTL, "") and self._load.checks_all_fields:
-            raise WrongRaceResult(f"the grant of lease {lease} with TTL {TTL} returned this ID, TTL and error: {found}")
+        if (found := (won.ID, won.TTL, won.error)) != (lease, TTL, ""):
+            self.rare_failures.append(
+                f"the grant of lease {lease} with TTL {TTL} returned this ID, TTL and error: {found}"
+            )
         revoke: Request = "Lease.LeaseRevoke", rpc.LeaseRevokeRequest(ID=lease)
         put: Request = "KV.Put", rpc.PutRequest(key=key, lease=lease)
         responses = self._race([put if at % 2 else revoke for at in range(self._count)], "lease not found")

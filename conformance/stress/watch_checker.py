@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Container, Iterator
 from dataclasses import replace
 
-from ..watch_stream_checker import STALE_PROGRESS, Violation, WatchPosition
+from ..watch_stream_checker import Rule, Violation, WatchPosition
 from .history import ObservedEvent, Pair, WatchHistory, Write, format_bytes
 
 RevisionLog = dict[int, tuple[ObservedEvent, ...]]
@@ -24,7 +24,9 @@ GUARANTEES = (
 )
 
 
-def check_watch(watch: WatchHistory, log: RevisionLog, last: int, compacted: int = 0) -> dict[str, str]:
+def check_watch(
+    watch: WatchHistory, log: RevisionLog, last: int, compacted: int = 0, ignored: Container[Rule] = ()
+) -> dict[str, str]:
     """Check one watcher's responses, and return a description of each violation, keyed by the guarantee's name.
 
     Args:
@@ -32,11 +34,12 @@ def check_watch(watch: WatchHistory, log: RevisionLog, last: int, compacted: int
         log: The store's events, by revision.
         last: The revision up to which the watcher must have received all events.
         compacted: The revision of the latest compaction. Events at or below this revision may lack ``prev_kv``.
+        ignored: The rules for watch streams whose violations do not count.
     """
     violations: dict[str, str] = {}
     events = [event for response in watch.responses for event in response.events]
     for rule, text in _stream_violations(watch):
-        if not (rule is STALE_PROGRESS and watch.allows_stale_progress):
+        if rule not in ignored:
             violations.setdefault(rule.guarantee, text)
     _check_duplicates(watch, violations)
     # a failed write may apply late

@@ -35,9 +35,7 @@ class WorkloadConfig:
     - ``padding`` is the number of bytes that are added to each value.
     - ``kubernetes`` restricts the workload to the requests of the Kubernetes API server.
     - ``uses_watch_cache`` adds the requests of Kubernetes 1.38.
-    - ``checks_all_fields`` adds the less common requests, the check of conflicts, and the guarantee ``well_formed``.
     - ``slow_readers`` adds watchers that fill the server's buffers.
-    - ``allows_stale_progress`` accepts progress notifications whose revision decreases.
     - ``progress_timeout`` is the number of seconds in which watchers must reach the workload's last revision.
     """
 
@@ -51,9 +49,7 @@ class WorkloadConfig:
     kubernetes: bool = False
     uses_watch_cache: bool = False
     slow_readers: bool = False
-    allows_stale_progress: bool = False
     progress_timeout: float = 30.0
-    checks_all_fields: bool = True
 
     @property
     def range_end(self) -> bytes:
@@ -144,6 +140,7 @@ class Client:
         self.history: list[Operation] = []
         self.errors: Counter[str] = Counter()
         self.new_errors: Counter[str] = Counter()  # of the requests that only Kubernetes 1.38 sends
+        self.common_errors: set[str] = set()  # the errors of the requests that are not rare
         self.answered: Counter[str] = Counter()  # by kind
         self._random = Random(load.seed * 1000 + number)
         self._load = load
@@ -177,10 +174,14 @@ class Client:
         value = b"%d.%d" % (self.number, self._count) + b"." * self._load.padding
         expected = self._mods.get(key, 0)
         op = Operation(self.number, time.monotonic(), NEVER, kind, key, value, expected, is_new=self._is_new(kind, key))
+        op = replace(op, is_rare=self._is_rare(op))
         try:
             observed = getattr(self, "_" + kind)(op)
         except grpc.RpcError as error:
-            (self.new_errors if op.is_new else self.errors)[f"{kind} failed with {describe_error(error)}"] += 1
+            text = f"{kind} failed with {describe_error(error)}"
+            (self.new_errors if op.is_new else self.errors)[text] += 1
+            if not op.is_rare:
+                self.common_errors.add(text)
             self._connection.next_endpoint()
             if kind not in ("get", "list"):
                 self.history.append(op)
@@ -195,6 +196,9 @@ class Client:
     def _is_new(self, kind: str, key: bytes) -> bool:
         return False
 
+    def _is_rare(self, op: Operation) -> bool:
+        return op.kind == "get" and self._count % 2 == 1
+
     def _send(self, path: str, request: Any, response_type: Any) -> Any:
         return self._connection.call(path, request, response_type, self._load.timeout)
 
@@ -204,7 +208,7 @@ class Client:
         return [replace(op, result=(response.header.revision,))]
 
     def _get(self, op: Operation) -> list[Operation]:
-        limit = self._count % 2 if self._load.checks_all_fields else 0  # The API server sends both forms.
+        limit = self._count % 2  # The API server sends both forms.
         response = self._send("KV/Range", rpc_pb2.RangeRequest(key=op.key, limit=limit), rpc_pb2.RangeResponse)
         return [replace(op, result=(response.header.revision, self._remember(op.key, response)))]
 
@@ -405,11 +409,9 @@ def _request_progress(requests: queue.SimpleQueue[bytes | None], request: bytes,
         requests.put(request)
 
 
-def log_reader(load: WorkloadConfig) -> WatchHistory:
+def log_reader() -> WatchHistory:
     """Return a record for the streams and errors of ``read_changes``. It is not expected to hold any event."""
-    return WatchHistory(
-        "history reader", b"", b"", 0, True, complete=True, allows_stale_progress=load.allows_stale_progress
-    )
+    return WatchHistory("history reader", b"", b"", 0, True, complete=True)
 
 
 def read_log(
@@ -421,7 +423,7 @@ def read_log(
     of that revision. Events that do not arrive within READ_SECONDS are missing from the result.
     """
     # This read does not rely on progress responses.
-    return read_changes(connection, load, start, last, reader or log_reader(load))[0]
+    return read_changes(connection, load, start, last, reader or log_reader())[0]
 
 
 def read_changes(

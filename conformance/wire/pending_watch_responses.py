@@ -46,10 +46,11 @@ def settle(call: Call, roundtrip: Callable[[], object]) -> Outcome:
     return to_outcome(bodies, call.status if call.ended else None)
 
 
-def read_events(call: Call, revision: int, watchers: int, timeout: float) -> Outcome:
+def read_events(call: Call, revision: int, watchers: int, timeout: float, omitted: range = range(0)) -> Outcome:
     """Read until each watcher has an event at ``revision`` or is canceled, and return one response for each watcher.
 
-    The responses have no header, because its revision depends on timing.
+    The responses have no header, because its revision depends on timing. Events at the revisions in ``omitted`` are
+    dropped.
     """
     merged: dict[int, rpc_pb2.WatchResponse] = {}
     finished: set[int] = set()
@@ -59,6 +60,8 @@ def read_events(call: Call, revision: int, watchers: int, timeout: float) -> Out
             break
         response = rpc_pb2.WatchResponse.FromString(body)
         response.ClearField("header")
+        while response.events and response.events[0].kv.mod_revision in omitted:
+            del response.events[0]
         if response.events or response.canceled:
             merged.setdefault(response.watch_id, rpc_pb2.WatchResponse()).MergeFrom(response)
             if response.canceled or any(event.kv.mod_revision >= revision for event in response.events):

@@ -112,6 +112,7 @@ def call_rpc(
     except grpc.RpcError as error:
         if (grpc.StatusCode.UNIMPLEMENTED if is_unimplemented(error) else error.code()) in empty_if:
             return response_type()
+        error.add_note(f"{path.replace('/', '.')} failed with")
         raise
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from base64 import b64encode
 from collections import Counter
+from collections.abc import Callable
 from contextlib import suppress
 
 from google.protobuf.message import DecodeError
@@ -31,7 +32,8 @@ class CreatedResources:
         deletes_range: Whether the latest step can delete keys that it does not name.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, is_granted: Callable[[int, LeaseGrantResponse], bool] = lambda *_: True) -> None:
+        self._is_granted = is_granted
         self.users: set[str] = set()
         self.roles: set[str] = set()
         self.keys = {SEPARATOR}
@@ -74,9 +76,17 @@ class CreatedResources:
         if step.kind is StepKind.CALL and step.method == "Lease.LeaseGrant" and outcome.responses:
             _, request = decode_request(step)
             with suppress(DecodeError):
-                self.leases.add(lease := LeaseGrantResponse.FromString(outcome.responses[0].body or b"").ID)
-                if lease and isinstance(request, LeaseGrantRequest):
-                    self.unnamed_leases[request.TTL] -= not request.ID
+                response = LeaseGrantResponse.FromString(outcome.responses[0].body or b"")
+                if not isinstance(request, LeaseGrantRequest):
+                    self.leases.add(response.ID)
+                elif not request.ID:
+                    self.record_grant(request.TTL, response)
+
+    def record_grant(self, ttl: int, response: LeaseGrantResponse) -> None:
+        """Name one of the unnamed leases, unless the server has returned an ID that is not that of the new lease."""
+        if response.ID and self._is_granted(ttl, response):
+            self.leases.add(response.ID)
+            self.unnamed_leases[ttl] -= 1  # Any other lease with this TTL belongs to another client.
 
     def has(self, key: bytes) -> bool:
         """Return whether the test case may have created this key."""

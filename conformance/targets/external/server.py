@@ -6,17 +6,18 @@ import shlex
 import time
 from collections import Counter
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import replace
 from typing import TypeVar
 
 import grpc
-from pyetcd.pb.rpc_pb2 import AlarmRequest
+from pyetcd.pb.rpc_pb2 import AlarmRequest, LeaseGrantResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse
 
 from ...case_format.case import Step
 from ...case_format.id_mapping import IdMapping
 from ...case_format.requests import decode_request
 from ...wire.client import connect, describe_error
-from ...wire.probe_endpoint import AUTH_ERRORS, CannotTest, ServerInUse, probe
+from ...wire.probe_endpoint import AUTH_ERRORS, CannotTest, ServerInUse, call_rpc, probe
 from ..cleanup import (
     ROOT_PASSWORD,
     SEPARATOR,
@@ -59,7 +60,7 @@ class ExternalServer:
         self.preflight = preflight
         self._baseline = replace(preflight.baseline, keys=0, leases={})
         self._passwords: list[str] = []  # the passwords that cases have set for root
-        self.created = CreatedResources()
+        self.created = CreatedResources(self._is_granted)
         self.first_mapping: IdMapping | None = None  # after the writes that precede the first case
         self._last_undo_commands: dict[str, str] = {}  # by RPC
         self._needs_cleanup = False  # the store may contain data from a case
@@ -175,10 +176,18 @@ class ExternalServer:
             delete_keys(channel, self.created.keys - {b"", *keys})
         for lease in self._created_leases(channel):
             revoke(channel, lease, other_keys)
-        self._needs_cleanup, self.created = False, CreatedResources()
+        self._needs_cleanup, self.created = False, CreatedResources(self._is_granted)
         if other_keys:
             self._baseline = replace(self._baseline, keys=len(other_keys), leases=read_store(channel).leases)
             raise self._in_use(other_keys)
+
+    def _is_granted(self, ttl: int, response: LeaseGrantResponse) -> bool:
+        """Return false if the server says that the ID in a response belongs to no lease, or to another lease."""
+        request = LeaseTimeToLiveRequest(ID=response.ID)
+        with suppress(grpc.RpcError), connect(self.preflight.address, self.preflight.credentials) as channel:
+            found = call_rpc(channel, "Lease/LeaseTimeToLive", request, LeaseTimeToLiveResponse)
+            return found.grantedTTL in (ttl, response.TTL) or (found.TTL >= 0 and not found.grantedTTL)
+        return True
 
     def _created_leases(self, channel: grpc.Channel) -> list[int]:
         """Return the case's leases. An unknown ID is included only if the case explains every lease with its TTL."""
@@ -255,7 +264,7 @@ class ExternalServer:
             time.sleep(POLL_SECONDS)
 
     def _describe_cleanup_failure(self, error: grpc.RpcError) -> str:
-        reason = describe_error(error)
+        reason = " ".join([*getattr(error, "__notes__", ()), describe_error(error)])
         return (
             f"cannot clean up or check {self.preflight.address}, so test data may remain on the server: {reason}. "
             "Check the server for leftover keys, leases, users and roles"
