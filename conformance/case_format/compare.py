@@ -30,7 +30,7 @@ class Difference:
     recorded: str
     actual: str
     note: str = field(default="", compare=False)  # for the reader, and not part of a baseline
-    sent: tuple[str, str] | None = field(default=None, compare=False)  # both values in the server's own numbers
+    sent: tuple[str, str] | None = field(default=None, compare=False, kw_only=True)  # both values, untranslated
 
     def as_sent(self) -> Difference:
         """Return the difference for a report, with the server's revisions and IDs instead of the recorded ones."""

@@ -14,6 +14,7 @@ An ID is translated only in the fields that hold its kind of ID, because a serve
 from __future__ import annotations
 
 import re
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -118,6 +119,19 @@ class Variable:
     actual: int | str
     kind: str = "lease"  # see field_kind
     is_in_string: bool = False  # a request has built a key or value from it with ``${name}``
+
+    def replacements(self) -> Iterator[tuple[str, Any, Any]]:
+        """Yield the kind, the actual form and the recorded form for each place in which the value can occur."""
+        actual, recorded = self.actual, self.recorded
+        yield ("key", _encoded(actual), _encoded(recorded)) if self.kind == "key" else (self.kind, actual, recorded)
+        texts = [(str(actual), str(recorded))]
+        if isinstance(actual, int):
+            if abs(actual) < LONG_ID:
+                return
+            texts.append((_hex(actual), _hex(int(recorded))))
+            yield "lock", _encoded(texts[1][0]), _encoded(texts[1][1])
+            yield from (("text", old, new) for old, new in texts)
+        yield from (("string", old.encode(), new.encode()) for old, new in texts if self.is_in_string)
 
 
 @dataclass
@@ -235,20 +249,16 @@ class IdMapping:
         return text
 
     def _tables(self, to_server: bool) -> dict[str, dict[Any, Any]]:
-        """Return the replacements by kind. "text" has the long IDs, and "string" those in keys that a request built."""
+        """Return the replacements by the kind of field.
+
+        "text" is for messages, "lock" for the end of a lock's key, and "string" for text that a request has built.
+        """
         pairs: list[tuple[str, Any, Any]] = [("cluster_id", self.cluster_id, CLUSTER_ID)]
         pairs += [("member_id", *each) for each in ({self.member_id: MEMBER_ID} | self.members).items()]
         pairs += [("text", str(actual), str(recorded)) for _, actual, recorded in pairs if actual >= LONG_ID]
         pairs += [("name", *each) for each in self.names.items()]
         for each in self.variables.values():
-            forms = [(each.actual, each.recorded)]
-            pairs.append((each.kind, *(_encoded(value) if each.kind == "key" else value for value in forms[0])))
-            if isinstance(each.actual, int):
-                forms = [(form(each.actual), form(int(each.recorded))) for form in (str, _hex)]
-                forms *= abs(each.actual) >= LONG_ID
-                pairs += [("text", *form) for form in forms]
-                pairs += [("lock", *map(_encoded, form)) for form in forms[1:]]
-            pairs += [("string", *map(_encoded, form)) for form in forms if each.is_in_string]
+            pairs += each.replacements()
         tables: dict[str, dict[Any, Any]] = {"text": {}, "lock": {}, "string": {}}
         for kind, actual, recorded in pairs:
             tables.setdefault(kind, {}).update({recorded: actual} if to_server else {actual: recorded})

@@ -76,6 +76,8 @@ def is_read(difference: Difference, result: StepResult) -> bool:
     where = difference.path
     if COMPACTOR_KEY in result.step.request:  # the winning compactor ignores the response to its put
         return not (UNREAD_BY_COMPACTOR.search(where) or (where == "responses" and _succeeded(result)))
+    if where.endswith("create_revision") and result.watcher and COMPACTOR_KEY in result.watcher.request:
+        return False  # The key can be older than the case.
     if where.endswith("create_revision"):  # used in a put event to distinguish a create from an update
         return where.endswith(".kv.create_revision") and difference.recorded != "0"
     if where.endswith(".prev_kv") and result.watcher and not result.watcher.options.prev_kv:

@@ -48,7 +48,7 @@ class Workload:
         self._cluster, self.load, self.compacted = cluster, load, 0
         self._start = self._saved_revision = cluster.wait_for(cluster.nodes[0])
         self._log: RevisionLog = {}
-        self._reader, self._checker = log_reader(load), ResponseChecker(load.kubernetes)
+        self._reader, self._checker = log_reader(), ResponseChecker(load.kubernetes)
         for node in cluster.nodes:
             node.checker = self._checker
         if self._start < 1:

@@ -192,7 +192,7 @@ def _review(result: StepResult) -> bool:
     assert result.comparison is not None
     found = [each for each in result.comparison.differences if not _varies_in_etcd(each, result)]
     result.comparison.differences = [
-        Difference(each.path, *each.excerpts(), each.note, each.as_sent().excerpts())
+        Difference(each.path, *each.excerpts(), each.note, sent=each.as_sent().excerpts())
         for each in found[:MAX_DIFFERENCES]
     ]
     paths = {each.path for each in found}

@@ -11,11 +11,13 @@ from collections.abc import Iterable
 import grpc
 from pyetcd.pb import rpc_pb2 as rpc
 
+from ..case_format.id_mapping import COMPACTOR_KEY
 from ..case_format.requests import compare_and_swap_txn
 from ..wire.probe_endpoint import UNIMPLEMENTED, call_rpc, is_auth_enabled, is_unimplemented
 
 ROOT_PASSWORD = re.compile(r'"?name"?: *"root",? *"?password"?: *"([^"]*)"')
 SEPARATOR = b"\xfe\xfd"
+COMPACTOR = COMPACTOR_KEY.encode()
 NOT_FOUND = (grpc.StatusCode.NOT_FOUND,)
 
 

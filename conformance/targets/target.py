@@ -23,7 +23,7 @@ from ..case_format.id_mapping import IdMapping
 from ..terminal import terminal
 from ..wire.client import PLAIN, Credentials, connect
 from ..wire.probe_endpoint import CannotTest, Probe, probe
-from .cleanup import list_keys
+from .cleanup import COMPACTOR, list_keys
 from .external.created_resources import CreatedResources
 from .external.preflight import run_preflight
 from .external.safe_requests import StepGuard
@@ -221,14 +221,17 @@ class RemoteTarget:
                 "advertised client URL, or pass --dedicated-cluster if nobody else uses the cluster"
             )
         if found.baseline.contents and not allow_dirty:
-            keys = ""
+            keys: list[bytes] = []
             if 0 < found.baseline.keys <= MAX_LISTED_KEYS:
                 with suppress(grpc.RpcError), connect(self.address, found.credentials) as channel:
-                    keys = format_keys(list_keys(channel))
-            raise CannotTest(
-                f"the store at {self.address} is not empty ({found.baseline.contents}){keys and f': {keys}'}. "
-                "Use an empty server, or pass --allow-dirty to delete all its keys and leases"
-            )
+                    keys = list_keys(channel)
+            # An earlier run leaves this key on a server that cannot delete it.
+            if not (self.is_dedicated and found.baseline.contents == "1 key" and keys == [COMPACTOR]):
+                listed = f": {format_keys(keys)}" if keys else ""
+                raise CannotTest(
+                    f"the store at {self.address} is not empty ({found.baseline.contents}){listed}. "
+                    "Use an empty server, or pass --allow-dirty to delete all its keys and leases"
+                )
         self.external = ExternalServer(found)
         return found.probe
 

@@ -65,6 +65,12 @@ def run_hunt(plan: Plan, breaks: Callable[[Plan], bool], known: str = "") -> Hun
     return verdict
 
 
+@pytest.mark.parametrize("seed", [1, 2, 3])
+def test_default_fault_schedule_begins_with_power_loss_and_kills(seed: int) -> None:
+    rounds = replace(PLAN, faults=tuple(FAULTS), seed=seed).rounds()
+    assert [each.faults for each in islice(rounds, 3)] == [("power_cut",), ("kill",), ("kill_all",)]
+
+
 def test_fault_schedule_tries_each_fault_with_and_without_load() -> None:
     """One round also combines all faults."""
     plan = replace(PLAN, load="sometimes")

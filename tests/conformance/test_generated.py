@@ -76,7 +76,6 @@ def hide_compactor_key(request):
 )
 def test_kubernetes_profile_fails_when_a_rare_read_of_the_api_server_finds_nothing(name, bug, monkeypatch):
     monkeypatch.setattr("pyetcd.conformance.generated.runner.SHRINK_SECONDS", 0)
-    monkeypatch.setattr("pyetcd.conformance.generated.sequences.NEED_OWN_SERVER", ())
     assert conformance([bug], "run", "--kubernetes", f"--only=generated/kubernetes_{name}_1") == 1
 
 

@@ -3,22 +3,26 @@
 import json
 from unittest.mock import Mock
 
+import grpc
 import pytest
+from pyetcd.conformance.additions import Addition
 from pyetcd.conformance.baseline import Baseline, Entry
 from pyetcd.conformance.cli import main
 from pyetcd.conformance.execution.accepted_differences import remove_accepted
 from pyetcd.conformance.stress import command
 from pyetcd.conformance.stress.as_case import run_stress_case
 from pyetcd.conformance.stress.history import CONFLICT, Operation
+from pyetcd.conformance.stress.older_checks import findings_without
 from pyetcd.conformance.stress.version_evidence import confirm_version
-from pyetcd.conformance.stress.workload import WorkloadConfig
+from pyetcd.conformance.targets.server_process import ServerProcess
 
 from pyetcd.testing import Etcd
 from tests.conformance.planted.bugs import BUGS
+from tests.conformance.server_commands import kine_command
 from tests.conformance.tampering_proxy import Bug, tampering_proxy
 
 KEEPS_HISTORY = Bug("KV.Compact", lambda request: setattr(request, "revision", 1))
-COMPACTION = "--dedicated-cluster", "--only=kubernetes/compacted"
+COMPACTION = "--dedicated-cluster", "--only=kubernetes/compact*"
 
 
 @pytest.fixture
@@ -40,6 +44,7 @@ def test_correct_server_has_no_difference_for_both_versions_and_an_unchanged_bas
     assert (status, report["kubernetes_versions"]) == (0, dict.fromkeys(("1.37", "1.38"), "no difference found"))
     assert "The tests cover Kubernetes 1.37 and 1.38." in report["verdict"]
     assert [json.loads(line)["field"] for line in (tmp_path / "b").read_text().splitlines()] == [
+        "checks",
         "kubernetes",
         "profile",
     ]
@@ -52,6 +57,48 @@ def test_run_without_compaction_passes_but_names_the_missing_option(option, advi
     status, report, _ = run([], "--only=kubernetes/create", option)
     assert status == 0 and advice in report["verdict"] and "cover" not in report["verdict"]
     assert report["kubernetes_versions"]["1.37"] == "no difference found, but compaction was not tested"
+
+
+def reject_version_comparison(_, state):
+    return [grpc.StatusCode.UNIMPLEMENTED] if any(each.version for each in state["request"].compare) else None
+
+
+def test_rejected_compactor_fails_on_a_dedicated_cluster_and_only_warns_with_an_older_baseline(run, tmp_path):
+    bugs, path = [Bug("KV.Txn", response=reject_version_comparison)], tmp_path / "baseline"
+    path.write_text('{"where": "(run)", "field": "profile", "actual": "kubernetes"}')
+    for options, expected in (((), 1), ((f"--baseline={path}",), 0)):
+        status, report, _ = run(bugs, *COMPACTION, *options)
+        assert status == expected and report["kubernetes_versions"]["1.37"].startswith("compaction can fail")
+
+
+@pytest.mark.all
+def test_compactor_passes_twice_on_kine_which_cannot_delete_its_key(capsys):
+    with ServerProcess(kine_command()) as kine:
+        command = ["run", f"--endpoint={kine.endpoint}", "--dedicated-cluster", "--only=*compactor*"]
+        assert [main([*command, "--allow-dirty"]), main(command)] == [0, 0]
+    assert capsys.readouterr().err.count("steps match (100.00%) in 2 cases") == 2
+
+
+def test_every_line_says_that_compaction_was_not_tested_without_a_dedicated_cluster_even_after_a_failure(run):
+    _, report, _ = run([BUGS["page-count"].bug], COMPACTION[1], "--only=kubernetes/list_pages")
+    assert all(each.endswith("; compaction was not tested") for each in report["kubernetes_versions"].values())
+
+
+def test_member_that_is_not_called_dedicated_does_not_get_the_compactor_transaction(capsys):
+    with Etcd() as etcd:
+        assert main(["run", "--kubernetes", f"--endpoint={etcd.endpoint}", COMPACTION[1]]) == 0
+    assert "1.37: no difference found, but compaction was not tested" in capsys.readouterr().err
+
+
+@pytest.mark.all
+@pytest.mark.parametrize(("name", "expected"), [("no-comparisons", 1), ("empty-range-stream", 0)])
+def test_older_baseline_fails_the_stress_test_only_for_the_requests_that_its_version_sent(
+    name, expected, run, tmp_path, monkeypatch
+):
+    monkeypatch.setattr("pyetcd.conformance.stress.as_case.SECONDS", 0.1)
+    (path := tmp_path / "baseline").write_text('{"where": "generated/other", "field": "count"}')
+    status, _, output = run([BUGS[name].bug], "--only=concurrent", f"--baseline={path}")
+    assert status == expected and "concurrent/stress violates" in output
 
 
 def one_response_for_each_event(response, _):
@@ -137,14 +184,14 @@ def test_wrong_get_in_the_last_part_of_the_stress_test_affects_both_versions(run
 
 
 @pytest.mark.all
-def test_older_baseline_with_differences_skips_the_new_stress_checks_until_it_is_updated(run, tmp_path, monkeypatch):
+def test_older_baseline_with_differences_makes_a_new_stress_check_a_warning(run, tmp_path, monkeypatch):
     monkeypatch.setattr("pyetcd.conformance.stress.as_case.SECONDS", 0)
     bug = Bug("KV.Txn", response=lambda each, _: each.ClearField("responses") if each.succeeded else None)
     cases, path = ("--only=kubernetes/create", "--only=concurrent"), tmp_path / "baseline"
     assert "violates well_formed" in run([bug], *cases, f"--write-baseline={path}")[2]
     path.write_text("\n".join(line for line in path.read_text().splitlines() if "concurrent" not in line))
     status, report, _ = run([bug], *cases, f"--baseline={path}")
-    assert status == 0 and "update the baseline" in report["verdict"]
+    assert status == 0 and list(report["warnings"][0]["violations"]) == ["well_formed"]
 
 
 @pytest.mark.parametrize(
@@ -164,14 +211,10 @@ def test_baseline_entry_for_1_38_accepts_a_race_unless_an_older_request_has_it(p
     assert bool(result.violations) != is_accepted
 
 
-@pytest.mark.parametrize("checks_all_fields", [True, False])
-def test_conflicts_are_judged_unless_the_baseline_is_older(checks_all_fields, monkeypatch):
+def test_false_conflict_is_a_violation_that_is_newer_than_some_baselines():
     recorded = command.Run(1, [Operation(0, 0, 1, CONFLICT, b"k", result=(0,))], last=1, kubernetes=True)
-    monkeypatch.setattr(command, "run_workload", Mock(return_value=recorded))
-    load = WorkloadConfig(clients=1, kubernetes=True, checks_all_fields=checks_all_fields)
-    with Etcd() as etcd:
-        _, violations = command._check_workload(Mock(credentials=None), [etcd.endpoint], load, 0)
-    assert ("linearizable" in violations) == checks_all_fields
+    assert findings_without(recorded, [Addition.NEW_KUBERNETES]) == {"linearizable"}
+    assert findings_without(recorded, [Addition.ALL_FIELDS]) == set()
 
 
 def test_wrong_response_in_the_middle_of_a_fill_step_fails(run):

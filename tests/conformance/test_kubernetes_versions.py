@@ -1,4 +1,4 @@
-"""The requests of Kubernetes 1.38 are tested, named in the verdict, and kept from older baselines."""
+"""The requests of Kubernetes 1.38 are tested, named in the verdict, and only warn with older baselines."""
 
 from contextlib import closing
 
@@ -63,9 +63,9 @@ def test_unrequested_prev_kv_is_accepted():
 def test_older_baseline_keeps_its_result_until_it_is_rewritten(tmp_path, capsys):
     (path := tmp_path / "baseline").write_text('{"where": "(run)", "field": "profile", "actual": "kubernetes"}')
     assert run(REJECTS, f"--baseline={path}") == 0
-    assert "Kubernetes 1.38: not tested." in capsys.readouterr().err
+    assert "objects fail (kubernetes/without_failure_branch, newer than the baseline)" in capsys.readouterr().err
     assert run(REJECTS, f"--baseline={path}", f"--write-baseline={path}") == 1
-    assert run(STALE, f"--baseline={path}") == 0  # An update of some cases does not enable the other new tests.
+    assert run(STALE, f"--baseline={path}") == 0  # An update of some cases leaves the other new tests warnings.
     assert run(REJECTS, f"--write-baseline={path}") == 1
     assert [run(each, f"--baseline={path}") for each in (REJECTS, STALE)] == [0, 1]
 

@@ -11,7 +11,14 @@ from dataclasses import replace
 from typing import TypeVar
 
 import grpc
-from pyetcd.pb.rpc_pb2 import AlarmRequest, LeaseGrantResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse
+from pyetcd.pb.rpc_pb2 import (
+    AlarmRequest,
+    LeaseGrantResponse,
+    LeaseTimeToLiveRequest,
+    LeaseTimeToLiveResponse,
+    RangeRequest,
+    RangeResponse,
+)
 
 from ...case_format.case import Step
 from ...case_format.id_mapping import IdMapping
@@ -19,6 +26,7 @@ from ...case_format.requests import decode_request
 from ...wire.client import connect, describe_error
 from ...wire.probe_endpoint import AUTH_ERRORS, CannotTest, ServerInUse, call_rpc, probe
 from ..cleanup import (
+    COMPACTOR,
     ROOT_PASSWORD,
     SEPARATOR,
     can_disable_auth,
@@ -65,6 +73,7 @@ class ExternalServer:
         self._last_undo_commands: dict[str, str] = {}  # by RPC
         self._needs_cleanup = False  # the store may contain data from a case
         self._begun = self._unreachable = self._can_disable_auth = False
+        self._may_keep_compactor_key = False  # The run has tried to delete that key, which kine does not allow.
 
     def begin(self) -> IdMapping:
         """Empty the store for the next test case.
@@ -92,6 +101,7 @@ class ExternalServer:
             self._check_no_other_writers(channel)
         self._needs_cleanup = True  # set first, because emptying the store also writes and can be interrupted
         if may_delete_all:
+            self._may_keep_compactor_key = True
             empty_store(channel)
         elif (listed := separate_cases(channel)) != [SEPARATOR] and not (self._begun or self.preflight.allow_dirty):
             raise ServerInUse(
@@ -102,6 +112,9 @@ class ExternalServer:
             self._can_disable_auth = can_disable_auth(channel)
         self._begun = True
         mapping = probe(channel).mapping
+        if self.preflight.is_dedicated:
+            pairs = call_rpc(channel, "KV/Range", RangeRequest(key=COMPACTOR), RangeResponse).kvs
+            mapping.compactor_version = sum(pair.version for pair in pairs if pair.key == COMPACTOR)
         self.first_mapping = self.first_mapping or mapping
         return mapping
 
@@ -111,12 +124,18 @@ class ExternalServer:
         The caller must have deleted the test's own data, so that anything in the store belongs to another client.
         """
         now = read_store(channel)
-        if now.contents:
+        if now.contents and (now.leases or not self._has_only_compactor_key(channel)):
             self._baseline = replace(self._baseline, keys=now.keys, leases=now.leases)
             raise ServerInUse(
                 f"another client is writing to {self.preflight.address}. That client's data ({now.contents}) was not "
                 "deleted. Stop that client, or test another server"
             )
+
+    def _has_only_compactor_key(self, channel: grpc.Channel) -> bool:
+        return self._may_keep_compactor_key and list_keys(channel) == [COMPACTOR]
+
+    def _is_own(self, key: bytes) -> bool:
+        return self.created.has(key) or (key == COMPACTOR and self._may_keep_compactor_key)
 
     def track_step(self, step: Step) -> str:
         """Record the request in ``step``, so that its effects can be cleaned up after the test case.
@@ -170,7 +189,8 @@ class ExternalServer:
             disarm(channel)
         delete_users(channel, self.created.users & list_users(channel), self.created.roles & list_roles(channel))
         keys = list_keys(channel)
-        other_keys = [key for key in keys if not self.created.has(key)]
+        other_keys = [key for key in keys if not self._is_own(key)]
+        self._may_keep_compactor_key |= COMPACTOR in self.created.keys
         delete_keys(channel, filter(self.created.has, keys))
         if read_store(channel).keys > len(other_keys):  # The server's list was incomplete.
             delete_keys(channel, self.created.keys - {b"", *keys})
@@ -209,7 +229,7 @@ class ExternalServer:
                     "a range was not deleted, because the check for other clients' keys failed with "
                     f"{describe_error(error)}. Test this server with --server"
                 ) from None
-        if other_keys := [key for key in keys if not self.created.has(key)]:
+        if other_keys := [key for key in keys if not self._is_own(key)]:
             raise self._in_use(other_keys)
 
     def check_auth_is_reversible(self) -> None:
@@ -235,7 +255,10 @@ class ExternalServer:
             return f"{self.preflight.address}: nothing was written"
         if self._needs_cleanup:
             self.clean_up()
-        if wrong := list(describe_changes(self._baseline, self._with_retries(read_baseline))):
+        now = self._with_retries(read_baseline)
+        if now.keys == 1 and self._with_retries(self._has_only_compactor_key):
+            self._baseline = replace(self._baseline, keys=1)
+        if wrong := list(describe_changes(self._baseline, now)):
             raise CannotTest(
                 f"the state of the server at {self.preflight.address} changed during the test: {'; '.join(wrong)}"
             )

@@ -14,6 +14,7 @@ from tests.conformance.planted.api_server import profile_fields, try_api_server
 from tests.conformance.planted.bugs import BUGS
 from tests.conformance.planted.checkers import conformance, record
 from tests.conformance.planted.field_changes import table, try_change
+from tests.conformance.planted.free_choices import TABLE, try_choice
 
 WORKERS = 4  # Many changes make a test wait for a response.
 HARMLESS = [each.bug for each in BUGS.values() if not each.kubernetes]
@@ -72,7 +73,14 @@ def fields(_):
             yield str(change), not problem, problem
 
 
+def choices(_):
+    with ProcessPoolExecutor(WORKERS, get_context("spawn")) as pool:
+        for (name, profile), problem in zip(TABLE, pool.map(try_choice, TABLE), strict=True):
+            yield f"{name} ({profile})", not problem, problem
+
+
 CHECKERS = {
+    "choices": choices,
     "fields": fields,
     "run": run,
     "kubernetes": kubernetes,

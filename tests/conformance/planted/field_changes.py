@@ -5,7 +5,6 @@ cases, and once in the stress test, where it affects only responses that overlap
 """
 
 import io
-import json
 import tempfile
 import threading
 import tomllib
@@ -18,7 +17,6 @@ from unittest.mock import patch
 
 from pyetcd.conformance.case_format.allowed_differences import SOURCE
 from pyetcd.conformance.case_format.case_files import CASES
-from pyetcd.conformance.execution.accepted_differences import KUBERNETES_PROFILE
 from pyetcd.conformance.stress import as_case
 
 from pyetcd.pb.field_descriptors import is_repeated
@@ -27,7 +25,9 @@ from tests.conformance.planted.checkers import conformance
 from tests.conformance.planted.response_kinds import RPCS, kind_of
 from tests.conformance.tampering_proxy import Bug
 
-RECORDED = sorted((path.stem for path in (CASES / "kubernetes").glob("*.txt") if path.stem != "restart"), reverse=True)
+RECORDED = sorted(
+    (path.stem for path in (CASES / "kubernetes").glob("*.txt") if "restart" not in path.stem), reverse=True
+)
 GENERATED = ["generated/kubernetes_storage_1", "generated/kubernetes_upsert_1"]
 SHORT_SECONDS = 0.15
 
@@ -133,18 +133,14 @@ class Relay:
 def run_case(relay, name, is_short=False):
     """Return the exit status and the output of one case behind the relay. ``is_short`` reduces the stress test."""
     with tempfile.TemporaryDirectory() as folder, redirect_stderr(io.StringIO()) as output, ExitStack() as stack:
-        settings, options = {"run_and_record_commands.CASES": Path(folder), "generated.runner.SHRINK_SECONDS": 0}, []
-        if name in RECORDED:  # Without its header, the compactor's case runs on an endpoint too.
-            text = (CASES / "kubernetes" / f"{name}.txt").read_text().replace("needs: managed\n", "")
-            Path(folder, f"{name}.txt").write_text(text)
+        settings = {"run_and_record_commands.CASES": Path(folder), "generated.runner.SHRINK_SECONDS": 0}
+        if name in RECORDED:
+            Path(folder, f"{name}.txt").write_text((CASES / "kubernetes" / f"{name}.txt").read_text())
         if is_short:
             settings |= {"stress.as_case.SECONDS": SHORT_SECONDS, "stress.stalled_reader.WATCHERS": 1}
-        if is_short and not relay.change.kind.endswith("1.38"):  # This baseline omits the later parts of the test.
-            Path(folder, "baseline").write_text(json.dumps(KUBERNETES_PROFILE._asdict()))
-            options.append(f"--baseline={folder}/baseline")
         for setting, value in settings.items():
             stack.enter_context(patch(f"pyetcd.conformance.{setting}", value))
-        status = conformance(relay.bugs(), "run", "--kubernetes", f"--only={name}", *options)
+        status = conformance(relay.bugs(), "run", "--kubernetes", f"--only={name}")
     assert relay.hits == relay.attempts, "the relay could not make its change"
     return status, output.getvalue()
 
