@@ -106,7 +106,7 @@ def run(arguments: argparse.Namespace) -> int:
         with uninterrupted():
             if not report.stopped_at:
                 progress.stop(error)
-                report.results.append(progress.results[-1])
+                report.results += [each for each in progress.results if each.stop_reason]
             _write_results(arguments, report)
         raise
     with uninterrupted():

@@ -1,4 +1,4 @@
-# Build other etcd versions and kine, and run the conformance tools against them.
+# Build other etcd versions, kine and T4, and run the conformance tools against them.
 #   make releases           Build etcd-3.7.5, etcd-3.6, etcd-3.6.0, etcd-3.5 and etcd-3.5.16 into .peers/bin.
 #   make release-reports    Write build/conformance-pyetcd.html, conformance-3.6.html and conformance-3.5.html.
 #+  Other servers:
@@ -8,10 +8,12 @@
 #+                             Example: HUNT="--only 3.5.5 --seed 2"
 #+  make kine-binary         Build .peers/bin/kine, which the tests of a migration from kine need. Requires Go.
 #+  make kine                Test kine with SQLite, and write build/kine-run.html and build/kine-hunt.html.
+#+  make t4                  Test T4, and write build/t4-kubernetes.html and build/t4-full.html.
+#+  make kine-verdict        Check that kine's Kubernetes verdict has only confirmed causes, and that an API server works.
 
 RELEASES := .peers/bin
 
-.PHONY: releases release-reports histories hunt kine kine-binary
+.PHONY: releases release-reports histories hunt kine kine-binary kine-verdict t4
 releases: $(RELEASES)/.releases $(RELEASES)/etcd-3.5.16 $(RELEASES)/etcd-3.6.0
 
 $(RELEASES)/.releases: $(wildcard peers/etcd-*/go.mod peers/etcd-*/go.sum) peers/build_older_versions.sh
@@ -42,7 +44,8 @@ $(RELEASES)/kine: peers/kine/go.mod peers/kine/go.sum peers/build_kine.sh
 	bash peers/build_kine.sh $(RELEASES)
 	@touch $@
 
-KINE_VERSION := 0.17.8
+# This version needs Go 1.27.4. The migration tests use the version in kine/go.mod.
+KINE_VERSION := 0.18.0
 KINE_DEFAULTS := _journal_mode=WAL&_busy_timeout=30000&_synchronous=NORMAL&_txlock=immediate&_stmt_cache_size=20&cache=shared
 KINE_SERVER := $(RELEASES)/kine-$(KINE_VERSION) --listen-address 127.0.0.1:{port} --metrics-bind-address 0 --endpoint sqlite://{data}/state.db?$(KINE_DEFAULTS)
 
@@ -54,3 +57,18 @@ kine: $(VENV)/.installed-test $(RELEASES)/kine-$(KINE_VERSION)
 	@mkdir -p build
 	$(BIN)/pyetcd conformance run --server '$(KINE_SERVER)' --title "kine $(KINE_VERSION)" --html build/kine-run.html || test $$? = 1
 	$(BIN)/pyetcd conformance hunt --server '$(KINE_SERVER)' --title "kine $(KINE_VERSION)" --html build/kine-hunt.html $(HUNT) || test $$? = 1
+
+kine-verdict: $(VENV)/.installed-test backup-peers $(RELEASES)/kine-$(KINE_VERSION)
+	@mkdir -p build
+	$(BIN)/python -m tests.conformance.other_servers kine '$(KINE_SERVER)' build/kine-run.html
+
+T4_VERSION := 1.8.1
+T4_SERVER := $(RELEASES)/t4-$(T4_VERSION) run --data-dir {data} --listen 127.0.0.1:{port} --metrics-addr 127.0.0.1:{peer}
+
+$(RELEASES)/t4-%:
+	CGO_ENABLED=0 bash peers/build_release.sh github.com/t4db/t4/cmd/t4 v$* $@
+
+t4: $(VENV)/.installed-test backup-peers $(RELEASES)/t4-$(T4_VERSION)
+	@mkdir -p build
+	$(BIN)/python -m tests.conformance.other_servers t4 '$(T4_SERVER)' build/t4-kubernetes.html
+	$(BIN)/pyetcd conformance run --server '$(T4_SERVER)' --title "T4 $(T4_VERSION)" --html build/t4-full.html || test $$? = 1

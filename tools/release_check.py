@@ -63,6 +63,8 @@ STAGES = {
     "fuzz": Stage(),
     "replays": Stage(programs=("micromamba",)),
     "planted-bugs": Stage(programs=("micromamba",)),
+    "t4": Stage(programs=("micromamba",)),
+    "kine-verdict": Stage(programs=("micromamba",)),
     "hunt": Stage(programs=("strace",)),
     "compat": Stage("COMPAT=--require-all --skip 'kubernetes*'", ("npm", "mvn")),
     "kubernetes": Stage("KUBERNETES=--require-all"),

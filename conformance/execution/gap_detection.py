@@ -14,7 +14,8 @@ from ..case_format.compare import Comparison, Difference
 from ..case_format.id_mapping import IdMapping
 
 GAP = "revision gap"
-OTHER_OUTCOME = re.compile(r"\b(messages|succeeded|deleted|kvs|count|events|body)$")
+OTHER_WRITE = re.compile(r"\b(messages|succeeded|deleted|body)$")
+OTHER_READ = re.compile(r"\b(messages|kvs|count|events)$")
 READS = ("KV.Range", "Watch.", "GET ", "Lease.LeaseTimeToLive", "Lease.LeaseLeases")
 
 
@@ -44,8 +45,9 @@ class GapDetector:
         """Return whether a step has shown a gap. ``earlier`` has the other responses of a fill step."""
         latest, expected = self._latest, list(_revisions(kind, [each.body for each in recorded.responses]))
         self._latest = max([latest, *expected])
-        is_other = any(OTHER_OUTCOME.search(each.path) for each in found.differences)
-        self._has_diverged |= is_other and not method.startswith(READS)
+        is_read = method.startswith(READS)
+        is_other = any((OTHER_READ if is_read else OTHER_WRITE).search(each.path) for each in found.differences)
+        self._has_diverged |= is_other and not is_read
         if is_other or self._has_diverged or not any(each.path.endswith("revision") for each in found.differences):
             return False
         pairs = list(zip(expected, _revisions(kind, [each.body for each in found.sent.responses]), strict=False))

@@ -18,7 +18,7 @@ from .step_runner import StepResult
 def missing_additions(entries: Collection[Entry]) -> set[Addition]:
     """Return the checks that did not exist when a baseline was written. An empty file has no known age."""
     missing = {addition for addition, marker in MARKERS.items() if entries and marker not in entries}
-    if not has_differences(entries):  # Only baselines with differences got that marker.
+    if Addition.RESTARTS not in missing or not has_differences(entries):  # These baselines need no such marker.
         missing.discard(Addition.ALL_FIELDS)
     return missing | {Addition.SEQUENCES} if is_old_baseline(entries) else missing
 
@@ -79,7 +79,6 @@ def _newer_violations(result: CaseResult, missing: set[Addition]) -> list[str]:
         return []
     older = result.found_without(missing)
     # A violation loses the version's suffix if a repetition does not confirm the version.
-    older |= {name.removesuffix(NEW_GUARANTEE_SUFFIX) for name in older if name not in result.is_checked}
     older |= {name.removesuffix(NEW_GUARANTEE_SUFFIX) for name in older} & result.unconfirmed
     if older.intersection(result.request_errors):
         older.add("error_free")

@@ -37,8 +37,7 @@ class RunProgress:
         """Raise CannotTest if the run cannot continue after ``result``. Call this in the order of the cases."""
         if result.stop_reason:
             raise CannotTest(result.stop_reason)
-        if not result.skip_reason:
-            self._unresponsive = [*self._unresponsive, result] if result.error and not result.steps else []
+        self._unresponsive = [*self._unresponsive, result] if result.error and not result.steps else []
         if len(self._unresponsive) >= MAX_UNRESPONSIVE_CASES:
             ran = sum(not each.skip_reason for each in list(self._finished.values()))
             self._unresponsive[0].stop_reason = f"the server stopped responding after {ran} cases: {result.error}"

@@ -56,7 +56,7 @@ class CaseResult:
     skip_reason: str = ""
     skip_counts: Counter[str] = field(default_factory=Counter)
     seconds: float = 0.0
-    ended_early: bool = False  # after an error that the baseline accepts, or after the server's data diverged
+    ended_early: bool = False  # after an error that the baseline accepts, or after the server diverged or hung
     violations: dict[str, str] = field(default_factory=dict)  # what concurrent clients observed, by guarantee
     is_checked: dict[str, bool] = field(default_factory=dict)  # by guarantee
     reproduction: list[str] = field(default_factory=list)  # the lines of a minimized sequence
@@ -192,7 +192,7 @@ def _run_steps(
             if kubernetes:
                 check_kept_history(step_result, result.steps, runner)
             runner.finish(step_result)
-            if review is not None and not review(step_result):
+            if (review is not None and not review(step_result)) or runner.has_hung(step_result):
                 result.ended_early = True
                 break
     except (ValueError, LookupError, OSError, RuntimeError, DecodeError, grpc.RpcError) as error:

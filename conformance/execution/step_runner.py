@@ -159,6 +159,15 @@ class StepRunner:
             if not found.same:
                 add_sent_values(found, result.step.outcome, self.response_type(result.step), self.mapping)
 
+    def has_hung(self, result: StepResult) -> bool:
+        """Return whether a step has timed out and a read does too, so that every later step would only wait."""
+        status = result.actual.status
+        if not result.faults or result.actual.responses or (status and status.code != "DeadlineExceeded"):
+            return False
+        read = rpc_pb2.RangeRequest(key=b"/registry/health", serializable=True).SerializeToString()
+        channel = self._channel(self._callers.get(result.step.name, result.step.client))
+        return call_unary(channel, rpc_for("KV.Range"), read, [], EXPECT_SECONDS)[1].code == "DeadlineExceeded"
+
     def add_watch_violations(self, result: StepResult) -> None:
         """Add what the checker found in the latest step, including the messages that the comparison tolerates."""
         if result.comparison is None or not (watchers := self._watchers.get(result.step.name)):

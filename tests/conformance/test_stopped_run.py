@@ -12,6 +12,7 @@ from pyetcd.conformance.cli import main
 from pyetcd.conformance.execution.runner import run_case
 from pyetcd.conformance.targets.cleanup import list_leases
 from pyetcd.conformance.wire.client import connect
+from pyetcd.conformance.wire.probe_endpoint import call_rpc
 
 from pyetcd.testing import Etcd
 from tests.conformance.planted.bugs import GRANT, RANGE, TXN, returns
@@ -59,6 +60,28 @@ def test_failed_cleanup_keeps_the_differences_and_names_the_request(code, run):
     assert report["stopped"]["case"] == SECOND and "KV.Range failed with" in report["stopped"]["reason"]
     assert cases[FIRST]["differences"] and cases[SECOND]["differences"] and cases[LAST]["skipped"]
     assert "got b'wrong'" in output and report["verdict"].startswith("FAIL")
+
+
+def test_server_that_hangs_ends_its_case_after_one_timeout(run, monkeypatch):
+    has_granted, is_over = threading.Event(), threading.Event()
+
+    def hang(_):
+        if has_granted.is_set():  # The timeouts are short only after the server has begun to hang.
+            is_over.wait()
+
+    def begin_hang(_):
+        monkeypatch.setattr("pyetcd.conformance.execution.step_runner.CALL_SECONDS", 0.1)
+        monkeypatch.setattr("pyetcd.conformance.execution.step_runner.EXPECT_SECONDS", 0.1)
+        monkeypatch.setitem(call_rpc.__kwdefaults__, "timeout", 0.1)
+        has_granted.set()
+
+    bugs = [Bug(GRANT, begin_hang), Bug(RANGE, hang), Bug(TXN, hang)]
+    with Etcd() as etcd, tampering_proxy(etcd.endpoint, bugs=bugs) as url:
+        try:
+            report, cases, _ = run(f"--endpoint={url}")
+        finally:
+            is_over.set()
+    assert report["stopped"]["case"] == SECOND and cases[FIRST]["same"] and len(cases[SECOND]["differences"]) == 1
 
 
 def test_stopped_run_without_differences_is_incomplete_and_keeps_the_baseline_file(run, tmp_path):

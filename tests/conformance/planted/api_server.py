@@ -50,7 +50,7 @@ def try_api_server(bugs):
     with etcd_with(*recorders, *bugs) as url:
         try:
             with KubeAPIServer(url, [str(from_conda("kube-apiserver"))], flags=FLAGS) as api:
-                _use(api)
+                use_objects(api)
         except NotReady:
             return "the API server does not start", sent
         except (AssertionError, OSError, LookupError) as problem:
@@ -58,7 +58,7 @@ def try_api_server(bugs):
     return "", sent
 
 
-def _use(api):
+def use_objects(api):
     def send(method, path, body=None):
         trusted = ssl.create_default_context(cafile=api.certificate)
         with closing(HTTPSConnection("127.0.0.1", api.port, timeout=60, context=trusted)) as connection:
