@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import argparse
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import ExitStack, contextmanager, nullcontext, suppress
+from contextlib import ExitStack, closing, contextmanager, nullcontext, suppress
 from dataclasses import dataclass, replace
 from functools import cache, partial
 from typing import Protocol
@@ -302,7 +302,9 @@ def read_version(target: ManagedTarget) -> str:
 def temporary_server(target: ManagedTarget) -> Iterator[grpc.Channel]:
     """Start a temporary server, and yield a channel to it. Raises CannotTest if the server does not start."""
     try:
-        with ServerProcess(target.command) as server, connect(server.endpoint) as channel:
-            yield channel
+        with closing(ServerProcess(target.command)) as server:
+            server.start(START_SECONDS)
+            with connect(server.endpoint) as channel:
+                yield channel
     except NotReady as error:
         raise CannotTest(error.sentence) from None
