@@ -29,6 +29,7 @@ def by_cause(results: list[CaseResult]) -> dict[str, Failures]:
     Likewise, the later differences of a watcher are attributed to its unexpected or missing cancellation.
     """
     groups: defaultdict[str, Failures] = defaultdict(list)
+    answered = {step.method for result in results for step in result.steps if step.actual.responses}
     for result in results:
         rejection = ""
         cancellations: dict[TrackedWatcher | None, str] = {}
@@ -38,7 +39,7 @@ def by_cause(results: list[CaseResult]) -> dict[str, Failures]:
             elif step.faults:
                 if step.watcher and not cancellations.get(step.watcher):
                     cancellations[step.watcher] = _cancellation(step)
-                cause = rejection or cancellations.get(step.watcher) or _cause(step)
+                cause = rejection or cancellations.get(step.watcher) or _cause(step, step.method in answered)
                 groups[cause].append((result, step))
                 if is_rejected_write(step):
                     rejection = cause
@@ -101,12 +102,12 @@ def _cancellation(step: StepResult) -> str:
     return f"{kind} cancellation of a watcher{' at a compacted revision' if response.compact_revision else ''}"
 
 
-def _cause(step: StepResult) -> str:
+def _cause(step: StepResult, is_implemented: bool) -> str:
     field = INDEX.sub("", _main_difference(step).path)
     code = step.actual.status.code if step.actual.status else "OK"
     if field == WRONG_DATA:
         return f"{step.method} returned wrong {WRONG_DATA}"
-    if field == "status" and code == "Unimplemented":
+    if field == "status" and code == "Unimplemented" and not (is_implemented or step.method.startswith("/")):
         return f"{step.method} is not implemented"
     if field == "status":  # Many RPCs share an error.
         if code == "OK" and step.step.outcome and (expected := step.step.outcome.status) and expected.code != "OK":

@@ -2,6 +2,7 @@
 
 import json
 
+import grpc
 import pytest
 from pyetcd.conformance.cli import main
 from pyetcd.conformance.wire.client import connect
@@ -92,6 +93,12 @@ def test_revision_that_the_store_has_not_reached_is_not_a_gap(name, run):
 def test_effect_comes_from_the_difference_and_not_from_the_subject_of_the_case(run):
     _, _, output = run([returns(RANGE, "kvs.value", lambda _: b"other")], "--only=kubernetes/lease_id")
     assert "kubernetes/lease_id: A get or list can return wrong" in output and "expire" not in output
+
+
+def test_rpc_that_rejects_only_some_requests_is_not_called_unimplemented(run):
+    bug = Bug(TXN, response=lambda _, state: [grpc.StatusCode.UNIMPLEMENTED] if state["request"].failure else None)
+    _, _, output = run([bug], "--only=kubernetes/update")
+    assert "Unexpected error Unimplemented" in output and "is not implemented" not in output
 
 
 def test_missing_and_unexpected_responses_are_separate_causes(run, tmp_path, monkeypatch):
