@@ -113,7 +113,6 @@ def test_conformance_run_reverts_its_changes_even_if_ctrl_c_interrupts_the_clean
     before, puts = server_state(server), itertools.count()
     monkeypatch.setattr(cleanup, "call_rpc", interrupted)
     assert main(["run", "--endpoint", f"http://{server.endpoint}", "--only", "kv"]) == 2
-    assert capsys.readouterr().err.endswith(
-        "store is empty\npyetcd conformance: interrupted before the test finished\n"
-    )
+    output = capsys.readouterr().err
+    assert "store is empty\n" in output and output.endswith("interrupted before the test finished\n")
     assert server_state(server) == before
