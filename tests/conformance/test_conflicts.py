@@ -74,7 +74,7 @@ def test_failed_creation_of_a_missing_key_enters_the_history(always_conflicts):
 def test_conflict_while_filling_the_backlog_is_a_violation(always_conflicts):
     load = WorkloadConfig()
     with closing(StalledReader(FailoverClient(always_conflicts), load, 2)) as reader, pytest.raises(WrongRaceResult):
-        reader.fill_backlog(FailoverClient(always_conflicts), {}, 0, log_reader(load))
+        reader.fill_backlog(FailoverClient(always_conflicts), {}, 0, log_reader())
 
 
 def test_wrong_conflict_of_a_new_request_does_not_hide_that_of_an_older_one():
@@ -89,6 +89,7 @@ def test_races_leave_no_unnamed_lease_for_the_cleanup_and_require_an_event_for_e
     with Etcd() as etcd, closing(Races([etcd.endpoint], None, load, created)) as races:
         races.run_round()
         log = read_log(FailoverClient([etcd.endpoint]), load, 2, write_marker(FailoverClient([etcd.endpoint]), load))
+    assert not (races.rare_failures or races.rare_errors)
     assert not +created.unnamed_leases and not find_missing_write(log, races.writes)
     del log[4]
     assert "delete of 'stress/race0' at revision 4" in find_missing_write(log, races.writes)
@@ -96,15 +97,14 @@ def test_races_leave_no_unnamed_lease_for_the_cleanup_and_require_an_event_for_e
 
 def test_wrong_grant_does_not_let_the_cleanup_claim_other_leases_with_its_ttl():
     bug, created = Bug("Lease.LeaseGrant", response=lambda response, _: setattr(response, "TTL", 1)), CreatedResources()
-    with pytest.raises(WrongRaceResult, match="simultaneous grants"):
-        run_kubernetes_races(bug, created)
+    assert "simultaneous grants" in run_kubernetes_races(bug, created).rare_failures[0]
     assert len(created.leases) == 2 and not +created.unnamed_leases
 
 
 def test_kubernetes_races_pass_on_a_server_without_lease_grant():
     bug = Bug("Lease.LeaseGrant", response=lambda *_: [grpc.StatusCode.UNIMPLEMENTED])
-    run_kubernetes_races(bug, created := CreatedResources())
-    assert not +created.unnamed_leases
+    races = run_kubernetes_races(bug, created := CreatedResources())
+    assert not (+created.unnamed_leases or races.rare_failures or races.rare_errors)
 
 
 def test_kubernetes_races_grant_only_leases_that_expire_within_minutes():
@@ -118,6 +118,7 @@ def run_kubernetes_races(bug, created):
         load = WorkloadConfig(clients=2, kubernetes=True)
         with closing(Races([url.removeprefix("http://")], None, load, created)) as races:
             races.run_round()
+    return races
 
 
 @pytest.mark.parametrize(("expected", "found"), [(2, []), (1, ["linearizable_1_38"])])

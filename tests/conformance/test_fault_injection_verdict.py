@@ -129,9 +129,9 @@ def test_summary_and_reports_name_the_faults_that_were_not_tried() -> None:
     HuntRunner(ScriptedExecutor(lambda plan: False), verdict, KnownViolations(""), repro_attempts=0).hunt(
         PLAN, seconds=0
     )
-    assert verdict.summary() == "no violations in 1 round; no time to try 2 faults: kill, pause"
+    assert verdict.summary() == "no violations in 1 round; no time to try 2 faults: mute, pause"
     summary = json.loads(as_json_summary(verdict))
-    assert (summary["faults_injected"], summary["faults_not_tried"]) == ({"mute": 1}, ["kill", "pause"])
+    assert (summary["faults_injected"], summary["faults_not_tried"]) == ({"kill": 1}, ["mute", "pause"])
     assert summary["faults_skipped"] == {"power_cut": "root is required"}
     assert "<td>pause</td><td>no time to try</td>" in as_html(verdict)
     assert verdict.summary() in ElementTree.fromstring(as_junit(verdict)).findtext("system-out", "")

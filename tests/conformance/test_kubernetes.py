@@ -68,7 +68,9 @@ def test_report_shows_how_a_difference_affects_kubernetes_and_how_to_reproduce_i
     limited.dropped.add("more")
     assert main(["run", "--endpoint", limited.url, "--only=kubernetes/list_pages", f"--html={tmp_path}/page"]) == 1
     page = (tmp_path / "page").read_text("utf-8")
-    assert "A get or list can return wrong" in page and f"{limited.url} --kubernetes --only kubernetes/list_pages" in page
+    assert (
+        "A get or list can return wrong" in page and f"{limited.url} --kubernetes --only kubernetes/list_pages" in page
+    )
 
 
 @pytest.mark.all
