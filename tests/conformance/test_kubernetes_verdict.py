@@ -189,7 +189,8 @@ def test_older_baseline_with_differences_makes_a_new_stress_check_a_warning(run,
     bug = Bug("KV.Txn", response=lambda each, _: each.ClearField("responses") if each.succeeded else None)
     cases, path = ("--only=kubernetes/create", "--only=concurrent"), tmp_path / "baseline"
     assert "violates well_formed" in run([bug], *cases, f"--write-baseline={path}")[2]
-    path.write_text("\n".join(line for line in path.read_text().splitlines() if "concurrent" not in line))
+    lines = path.read_text().splitlines()
+    path.write_text("\n".join(line for line in lines if "concurrent" not in line and "restarts" not in line))
     status, report, _ = run([bug], *cases, f"--baseline={path}")
     assert status == 0 and list(report["warnings"][0]["violations"]) == ["well_formed"]
 
