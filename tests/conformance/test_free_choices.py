@@ -21,7 +21,7 @@ def test_every_choice_names_an_entry_that_allows_it():
     ("name", "profile", "case"),
     [
         ("ids-1-and-1", "kubernetes", "kubernetes/list_pages"),
-        ("ids-2-and-3", "full", "maintenance/alarm"),
+        ("ids-2-and-3", "full", "cluster/member_list"),
         ("member-named-root", "full", "auth/permissions_txn"),
         ("watch-ids-like-lease-ids", "kubernetes", "generated/kubernetes_storage_1"),
         ("one-response-for-each-revision", "kubernetes", "kubernetes/watch_history"),

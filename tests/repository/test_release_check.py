@@ -33,7 +33,7 @@ def check(tmp_path):
     def run(*arguments, **variables):
         command = [sys.executable, ROOT / "tools/release_check.py", *arguments]
         done = subprocess.run(command, cwd=tmp_path, env={"PATH": path} | variables, capture_output=True, text=True)
-        found = re.findall(r"^([a-z0-9-]+) +(passed|failed|not run)", done.stdout, re.MULTILINE)
+        found = re.findall(r"^([a-z][a-z0-9-]*) +(passed|failed|not run)", done.stdout, re.MULTILINE)
         rows = {name: ", ".join(outcome for each, outcome in found if each == name) for name, _ in found}
         assert list(rows) == list(STAGES), done.stdout + done.stderr
         return done.returncode, {name: outcome for name, outcome in rows.items() if outcome != "not run"}

@@ -28,12 +28,10 @@ CASES = {
         "lease/time_to_live",
         "lock",
         "election/election",
-        "maintenance/alarm",
         "kv/revisions",
         "watch/create_ids",
         "cluster/member_list",
         "auth/users",
-        "auth/alarms",
         "generated/history_1",
     ],
 }
