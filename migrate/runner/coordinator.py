@@ -46,6 +46,7 @@ from ..switch.sides import Side
 from ..switch.streams import Stream
 
 STARTUP_SECONDS = 120.0  # how long a command waits for replication to start after the state file says it should
+RETURN_TO_SOURCE = "Point the clients at the source, or run 'etcd_proxy.py route --members URLS' for each proxy"
 FENCE_SECONDS = 1.0  # interval for removing the fence of an aborted cutover
 SHUTDOWN_SECONDS = 14.0  # less than the shutdown timeout of the process
 
@@ -259,7 +260,7 @@ class CutoverCoordinator:
         self.target.poll_health()
         self.target.check_clusters()
         if mismatch(self._state_file, "target"):  # The clients may have returned to the source already.
-            advice = "Point the clients at the source" if request.get("unfence") else "Keep the source"
+            advice = RETURN_TO_SOURCE if request.get("unfence") else "Keep the source"
             return [f"{self.target.name.capitalize()} was wiped, restored or replaced. {advice}"]
         if request.get("unfence") and (readings := self.target.readings()) and is_unavailable(readings.target_problems):
             return ["The target is unavailable. If it is lost, point the clients at the source"]

@@ -12,7 +12,7 @@ from .state_file import StateFile
 from .states import PRIMARY_STATES, State, StateKey
 
 Role = Literal["source", "target"]
-NEW_MOVE = "run 'pyetcd migrate stop' if the move is running, and start a new move with another --data-dir"
+NEW_MOVE = "run 'pyetcd migrate stop' if the move is running, and start a new move with another --data-dir and seed"
 RESTART_EXPORT = (
     "Check the URL, or pass --overwrite to continue with the cluster that is now at that URL. With --overwrite, the "
     "export starts over and replaces the target's keys with the source's keys. To keep both clusters as they are, stop "
@@ -20,7 +20,12 @@ RESTART_EXPORT = (
 )
 REOPEN = (
     "If the source has the data that you want, reopen it with 'pyetcd migrate stop --complete --unfence', and restart "
-    "the clients with its URLs. The latest writes may be missing. To keep the source fenced, omit --unfence"
+    "the clients with its URLs, or run 'etcd_proxy.py route --members URLS' for each proxy. The latest writes may be "
+    "missing. To keep the source fenced, omit --unfence"
+)
+MAY_BE_THE_SOURCE = (
+    "Look at the keys there first, because it can still be the source if all keys that the migration knew were "
+    "overwritten and compacted. In that case, do not force a cutover: both clusters would accept writes"
 )
 REOPEN_MANUALLY = (
     "Restore the member from a backup, and start the migration again. Alternatively, remove the fence of the source "
@@ -92,7 +97,9 @@ def next_step(state_file: StateFile, role: Role) -> str:
     steps = [check]
     if state in (State.FOLLOWING, State.CUTTING_OVER) or (is_mirror and _has_member(state_file)):
         # The promotion cannot rule out that an unverified cluster is the source.
-        force = "--force --assume-source-lost" if state_file.get("cluster", {}).get("unverified") else "--force"
+        is_unverified = state_file.get("cluster", {}).get("unverified")
+        force = "--force --assume-source-lost" if is_unverified else "--force"
+        steps += [MAY_BE_THE_SOURCE] if is_unverified else []
         steps.append(f"If it is lost, make {target} the primary with 'pyetcd migrate cutover {force}'")
     copy = "restart the migration and pass --overwrite, which discards the mirror's data" if is_mirror else NEW_MOVE
     return ". ".join([*steps, f"To copy the cluster that is now at --from instead, {copy}"])

@@ -153,6 +153,8 @@ class Switch:
             state, self.report["old_cluster"] = State.DONE, KINE_AFTERWARD.format(target=self.new.name)
         # From now on, the recovery after a crash must open the new primary instead of the old one.
         record |= dict.fromkeys(self.old.recovery_record()) | self.new.recovery_record()
+        if self.old.may_get_late_writes:  # This remains in the status if the process ends during the check.
+            self.report["late_writes_unchecked"] = True
         self.pause.check()
         self._state_file.commit_state(state, **record, **self._router.commit_record(), **self._saved_report())
 
@@ -199,7 +201,9 @@ class Switch:
 
     def check_late_writes(self) -> None:
         keys, problem = self.old.find_late_writes(self.report["revision"])
-        if problem:
+        if not problem:
+            self.report.pop("late_writes_unchecked", None)
+        else:
             warning = f"Writes that {self.old.name} accepted after the cutover may have gone unnoticed: {problem}"
             self.report.setdefault("warnings", []).append(warning)
         if keys:

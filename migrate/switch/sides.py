@@ -109,6 +109,10 @@ class Side:
         """Return whether ``position`` has every change that matters. Raises MigrateError if the fence leaks."""
         return self.revision() <= position
 
+    @property
+    def may_get_late_writes(self) -> bool:
+        return False
+
     def find_late_writes(self, position: int) -> LateWrites:
         """Return the writes after ``position`` that the fence has let through. The clients already work again."""
         return LateWrites([], "")
@@ -324,6 +328,10 @@ class KineSide(RemoteSide):
             self._observe_until = time.monotonic() + QUIET_SECONDS
         pause.sleep(KINE_CONFIRM_SECONDS)
         return True
+
+    @property
+    def may_get_late_writes(self) -> bool:
+        return self._stops_clients
 
     def find_late_writes(self, position: int) -> LateWrites:
         found = find_late_writes(self._client, position, self._observe_until)

@@ -108,6 +108,7 @@ def _operation_summary(report: Result) -> str:
     late = (
         f"; late writes to {format_count(len(report['late_keys']), 'key')} are MISSING" if "late_keys" in report else ""
     )
+    late += "; the check for late writes to kine has NOT finished" if report.get("late_writes_unchecked") else ""
     forced = "forced " if "forced" in report else ""
     return f"{forced}at revision {report['revision']}, {format_past(report['at'])}{pause}{hashes}{late}"
 

@@ -11,6 +11,7 @@ import grpc
 from pyetcd.remote_cluster.client import ClusterClient, is_unimplemented
 from pyetcd.remote_cluster.cluster_identity import ClusterIdentity
 from pyetcd.remote_cluster.compaction import is_revision_compacted
+from pyetcd.remote_cluster.errors import ClusterError
 from pyetcd.remote_cluster.progress_meter import Progress
 from pyetcd.remote_cluster.recent_errors import ErrorTracker, describe_error
 
@@ -106,8 +107,12 @@ class Link:
         """
         if self.options.prefix or not self.state_file.get("claim"):
             return False
-        is_overtaken = is_revision_compacted(target, self.state_file.get("position"))
-        return is_overtaken and not self.source.fence.migration_lock.is_held_at(target)
+        lock, source = self.source.fence.migration_lock, self.source.client
+        if not is_revision_compacted(target, self.state_file.get("position")) or lock.is_held_at(target):
+            return False
+        with suppress(grpc.RpcError, ClusterError):  # If a client has deleted the lock, the source lacks it too.
+            return bool(lock.is_held_at(source.for_endpoint(source.endpoint)))
+        return True
 
     @property
     def primary(self) -> LinkedCluster:

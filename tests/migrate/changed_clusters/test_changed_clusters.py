@@ -95,7 +95,8 @@ def restart(scene):
 
     def has_decided():
         status = scene.status()
-        return not scene.is_running or ("changed_clusters" in status and status.keys() & {"leases", "waiting_for"})
+        signs = {"stands_still"} if scene.method == "export" else {"leases", "waiting_for"}
+        return not scene.is_running or ("changed_clusters" in status and status.keys() & signs)
 
     assert until(has_decided), scene.log()
     assert scene.is_running or scene.process.process.returncode == 1, scene.log()
@@ -141,6 +142,7 @@ def test_changed_cluster_is_left_alone_and_the_advice_recovers_the_other(method,
             scene.put(b"/after the restart")
         command = first_command(wait_for_verdict(scene, role))
         assert command.removesuffix(" --assume-source-lost" * (how == "foreign")) == ADVICE[method, state, role]
+        assert "--assume" not in command or "both clusters would accept writes" in wait_for_verdict(scene, role)
         has_survivor = state != "copying"
         assert (
             not has_survivor
@@ -187,6 +189,22 @@ def test_primary_that_was_restored_from_the_seed_is_recognized_after_it_has_caug
         restart(scene)
         scene.run(*first_command(wait_for_verdict(scene, "target")).split())
         assert scene.keys(scene.source) == scene.expected
+
+
+def test_primary_whose_client_has_deleted_the_migration_lock_is_followed_after_a_compaction(tmp_path):
+    with Scene("move", tmp_path) as scene:
+        scene.start_source()
+        scene.reach("reversing")
+        scene.client(scene.target).delete(b"pyetcd/", b"pyetcd0")
+        scene.put(b"/replicated")
+        scene.wait_for_replication()
+        scene.stop()
+        for number in range(5):
+            scene.put(b"/new/%d" % number)
+        scene.client(scene.target).compact(scene.client(scene.target).revision())
+        scene.process.launch()
+        scene.wait_for_replication()
+        assert "changed_clusters" not in scene.status()
 
 
 @pytest.mark.parametrize("how", [further(each) if each != "bumped" else each for each in CHANGES])

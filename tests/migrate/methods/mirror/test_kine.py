@@ -168,9 +168,11 @@ def test_cutover_fails_and_names_the_keys_if_clients_write_to_kine_after_the_fen
         request = rpc.TxnRequest(compare=[unchanged])
         request.success.add().request_delete_range.key = request.failure.add().request_range.key = b"/deleted"
         assert Client(kine.endpoint).call(KV + "Txn", request, rpc.TxnResponse).succeeded
+        assert mirror.status()["cutover"]["late_writes_unchecked"]
         written.touch()
         assert cutover.result()["exit_status"] == 1 and "2 keys: /created, /deleted." in cutover.result()["stderr"]
         assert mirror.status()["cutover"]["late_keys"] == ["/created", "/deleted"]
+        assert "late_writes_unchecked" not in mirror.status()["cutover"]
 
 
 def test_migration_target_accepts_writes_before_and_after_the_cutover_from_kine(kine: Kine, tmp_path: Path) -> None:
