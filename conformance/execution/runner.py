@@ -150,7 +150,7 @@ def close_session(session: Session, result: CaseResult) -> None:
     try:
         session.close()
     except CannotTest as error:
-        result.stop_reason = str(error)
+        result.stop_reason = ". ".join(filter(None, (result.stop_reason, str(error))))
         if isinstance(error, ServerInUse):  # The other client's writes can explain any difference.
             result.steps, result.violations, result.is_checked, result.error = [], {}, {}, ""
 
@@ -192,8 +192,13 @@ def _run_steps(
             if kubernetes:
                 check_kept_history(step_result, result.steps, runner)
             runner.finish(step_result)
-            if (review is not None and not review(step_result)) or runner.has_hung(step_result):
+            if review is not None and not review(step_result):
                 result.ended_early = True
+                break
+            if runner.has_hung(step_result):
+                result.steps.pop()  # A missing response says nothing about this request.
+                result.ended_early = True
+                result.stop_reason = f"the server stopped responding at line {step.line}. Check the server's log"
                 break
     except (ValueError, LookupError, OSError, RuntimeError, DecodeError, grpc.RpcError) as error:
         result.error = f"line {step.line}: {type(error).__name__}: {_describe_error(error)}"

@@ -62,7 +62,7 @@ def test_failed_cleanup_keeps_the_differences_and_names_the_request(code, run):
     assert "got b'wrong'" in output and report["verdict"].startswith("FAIL")
 
 
-def test_server_that_hangs_ends_its_case_after_one_timeout(run, monkeypatch):
+def test_server_that_hangs_stops_the_run_after_one_timeout_and_gets_no_effect(run, monkeypatch):
     has_granted, is_over = threading.Event(), threading.Event()
 
     def hang(_):
@@ -81,7 +81,8 @@ def test_server_that_hangs_ends_its_case_after_one_timeout(run, monkeypatch):
             report, cases, _ = run(f"--endpoint={url}")
         finally:
             is_over.set()
-    assert report["stopped"]["case"] == SECOND and cases[FIRST]["same"] and len(cases[SECOND]["differences"]) == 1
+    assert report["stopped"]["case"] == SECOND and cases[FIRST]["same"] and not cases[SECOND]["differences"]
+    assert "the server stopped responding" in report["stopped"]["reason"]
 
 
 def test_stopped_run_without_differences_is_incomplete_and_keeps_the_baseline_file(run, tmp_path):
