@@ -18,6 +18,7 @@ def suite(*counts, naming="same"):
         for position, count in enumerate(counts):
             unique = next(_numbers)
             name = {"same": "foo", "random namespace": "foo", "numbered": f"o{position}"}.get(naming, f"r{unique}")
+            name = ("small", "large")[position] if naming == "named" else name
             prefix = f"{name}-" if naming == "random prefix" else "web-"
             path = f"/api/v1/namespaces/n{unique}/pods" if naming == "random namespace" else PODS
             server.pause = 0.01
@@ -54,12 +55,16 @@ def test_each_surplus_is_compared_with_its_own_test(search):
     assert "5 with lag, 1 without" in output and "4 with lag, 3 without" in output
 
 
-@pytest.mark.parametrize(("naming", "status", "title"), [("numbered", 1, "Possible"), ("same", 0, "Inconclusive")])
+@pytest.mark.parametrize(("naming", "status", "title"), [("named", 1, "Possible"), ("same", 0, "Inconclusive")])
 def test_suite_that_stops_at_a_duplicate_names_it_and_advises_no_shorter_lag(search, naming, status, title):
     result = search(suite(1, 2, naming=naming), suite(2, naming=naming), endings=FAILS)
     assert result.status == status and title in result.output and "incomplete" in result.output
     assert "pods default/web-2 (Secret " in result.output and "1 existed and the cache showed 0" in result.output
     assert "shorter" not in result.output and "not a finding" not in result.output
+
+
+def test_skipped_test_that_shifts_the_numbers_of_later_owners_causes_no_failure(search):
+    assert search(suite(1, 1, 3, naming="numbered"), suite(1, 3, naming="numbered")).status == 0
 
 
 def retries(server):
@@ -77,12 +82,18 @@ def test_stale_creation_within_the_limit_is_named_only_after_a_failure(search, o
     assert (result.status, "default/web-2" in result.output, "shorter" in result.output) == (0, is_named, not is_named)
 
 
-def test_delayed_deletion_is_no_finding_if_another_test_has_as_many_objects(search):
+@pytest.mark.parametrize("earlier_tests", [(), (1,)])
+def test_delayed_deletion_is_no_finding_if_another_test_has_as_many_objects(search, earlier_tests):
     def replaces(is_late):
         def run(server):
+            for count in earlier_tests * is_late:
+                server.create(count, uid="moved")
+            first = server.count + 1
             server.create(1 + is_late)
-            server.send("DELETE", f"{PODS}/web-1")
+            server.send("DELETE", f"{PODS}/web-{first}")
             server.create(1 - is_late)
+            for count in earlier_tests * (not is_late):
+                server.create(count, uid="moved")
             server.create(2, uid="other")
 
         return run

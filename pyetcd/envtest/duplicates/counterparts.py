@@ -5,7 +5,8 @@ The proxy cannot see tests, so it pairs by names and order. Ginkgo shuffles its 
 
 from __future__ import annotations
 
-from collections import defaultdict
+import re
+from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
@@ -40,6 +41,7 @@ def _group(family: Family) -> tuple[str, ...]:
 def _pair_group(before: Sequence[Measured], after: Sequence[Measured], baseline: RunHistory) -> Iterator[Pair]:
     changed: list[tuple[Measured, Measured, bool]] = []
     spare_peaks: list[int] = []
+    stems = Counter(_stem(each.family) for each in before)
     for earlier, later in _by_names(before, after):
         spare_peaks += (each.peak for each in earlier[len(later) :])
         largest = max(earlier, key=lambda each: each.peak, default=None)
@@ -50,7 +52,8 @@ def _pair_group(before: Sequence[Measured], after: Sequence[Measured], baseline:
             if counterpart.peak == each.peak:
                 yield Pair(each, counterpart, each.peak)
             elif counterpart.peak:
-                changed.append((each, counterpart, len(earlier) == len(later) == 1))
+                is_unique = len(earlier) == len(later) == stems[_stem(counterpart.family)] == 1
+                changed.append((each, counterpart, is_unique))
 
     # If any order of the tests explains all peaks, then pairing the largest with the largest does.
     changed.sort(key=lambda row: -row[0].peak)
@@ -58,10 +61,15 @@ def _pair_group(before: Sequence[Measured], after: Sequence[Measured], baseline:
     peaks = {each.peak for each, _, _ in changed}
     has_smaller_family = any(each.peak < counterpart.peak for each, counterpart, _ in changed)
     for (each, counterpart, has_unique_name), limit in zip(changed, limits, strict=False):
-        if has_unique_name and not has_smaller_family:  # Otherwise, the names may only number the shuffled tests.
+        if has_unique_name and not has_smaller_family:  # Otherwise, the names may not identify the tests.
             yield Pair(each, counterpart, counterpart.peak)
         else:
             yield Pair(each, counterpart, limit, limit == each.peak and counterpart.peak in peaks)
+
+
+def _stem(family: Family) -> str:
+    """Return the names without their digits, which can come from a counter that skips or shuffles with the tests."""
+    return re.sub(r"\d+", "", f"{family.namespace}/{family.owner_name}")
 
 
 def _by_names(before: Sequence[Measured], after: Sequence[Measured]) -> list[tuple[list[Measured], list[Measured]]]:

@@ -64,7 +64,7 @@ def _doubt(baseline: RunHistory, lagged: RunHistory, pair: Pair, limit: int) -> 
     if not first_duplicate(lagged.timeline(family), limit):
         return "One was created while the cache showed enough, as for a timer or a replacement."
     is_ordinary_peak = peak <= baseline.largest_peak(family)
-    if (is_ordinary_peak and size == pair.counterpart.size) or (
+    if (is_ordinary_peak and baseline.has_similar(family, limit, size)) or (
         not family.owner_uid and baseline.always_has_size(family, size)
     ):
         return "Both runs created the same number, so the lag may only have delayed their deletion."

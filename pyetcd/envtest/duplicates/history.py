@@ -50,7 +50,7 @@ _SCHEMA = f"""
     CREATE TABLE peaks (resource, owner_kind, prefix, peak, size);
     CREATE INDEX peaks_by_prefix ON peaks (resource, owner_kind, prefix, peak);
     CREATE INDEX sizes_by_prefix ON peaks (resource, owner_kind, prefix, size);
-    CREATE INDEX peaks_by_kind ON peaks (resource, owner_kind, peak);
+    CREATE INDEX peaks_by_kind ON peaks (resource, owner_kind, peak, size);
 """
 
 
@@ -89,6 +89,11 @@ class RunHistory:
         kind = family.resource, family.owner_kind
         (known,) = self._database.execute(f"{query} AND prefix = ?", (*kind, family.prefix)).fetchone()
         return int(known or self._database.execute(query, kind).fetchone()[0] or 0)  # A prefix can be random.
+
+    def has_similar(self, family: Family, peak: int, size: int) -> bool:
+        """Return whether this run has a family with this peak and size, and the kind of another run's family."""
+        query = "SELECT 1 FROM peaks WHERE resource = ? AND owner_kind = ? AND peak = ? AND size = ?"
+        return bool(self._database.execute(query, (family.resource, family.owner_kind, peak, size)).fetchone())
 
     def always_has_size(self, family: Family, size: int) -> bool:
         """Return whether this run has families with the prefix of another run's family, and all have ``size``."""
