@@ -29,12 +29,12 @@ class CannotMeasure(Exception):
 
 
 class Cluster(NamedTuple):
-    """``quota`` is None if it is unknown or disabled. ``has_other_members`` tells whether ``endpoints`` omits one."""
+    """``endpoints`` has one URL for each voter that responds. ``quota`` is None if it is unknown or disabled."""
 
     endpoints: list[str]
     user: str
     quota: int | None
-    has_other_members: bool
+    unreachable_members: list[str]
 
 
 @dataclass

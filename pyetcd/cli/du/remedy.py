@@ -31,11 +31,10 @@ def estimate(database: Database) -> Estimates:
 
 
 def commands(database: Database, etcdctl: str) -> list[str]:
-    cluster, lines = database.cluster, []
+    lines = []
     if database.usage.total.old_revisions and database.compacted_revision < database.revision:
         lines.append(f"{etcdctl} compaction --physical {_TIMEOUT} {database.revision}")
-    # The members' advertised URLs can be unreachable from here, so --cluster is used only where it is needed.
-    lines.append(f"{etcdctl} defrag {'--cluster ' * (cluster is None or cluster.has_other_members)}{_TIMEOUT}")
+    lines.append(f"{etcdctl} defrag {'--cluster ' * (database.cluster is None)}{_TIMEOUT}")
     if database.has_nospace_alarm:
         lines.append(f"{etcdctl} alarm disarm")
     return lines
@@ -44,7 +43,7 @@ def commands(database: Database, etcdctl: str) -> list[str]:
 def etcdctl_command(args: Namespace, cluster: Cluster | None, environ: Mapping[str, str]) -> str:
     """Return the start of a shell command that connects as this command did. It never contains a password."""
     if cluster is None:
-        return "etcdctl"
+        return 'etcdctl --endpoints="${ENDPOINTS:?}"'  # The default address may belong to another cluster.
     options = {"endpoints": ",".join(cluster.endpoints), "cacert": args.cacert, "cert": args.cert, "key": args.key}
     options["user"] = cluster.user if args.user else ""
     variables, flags = [], []

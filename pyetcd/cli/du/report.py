@@ -42,6 +42,7 @@ def build_report(database: Database, etcdctl: str, prefix: bytes, depth: int, ke
         "estimates": estimate(database)._asdict(),
         "commands": commands(database, etcdctl),
         "is_running": cluster is not None,
+        "unreachable_members": [_name(name.encode()) for name in cluster.unreachable_members] if cluster else [],
     }
 
 
@@ -102,6 +103,8 @@ def _remedy(report: Report) -> Iterator[str]:
             "That is still near or above the quota. Raise --quota-backend-bytes, or delete keys and run this command "
             "again."
         )
-    where = "" if report["is_running"] else " while the cluster is running"
+    if names := ", ".join(report["unreachable_members"]):
+        yield wrap(f"These members do not respond here, so defragment them separately: {names}.")
+    where = "" if report["is_running"] else " with ENDPOINTS set to the URL of the running cluster that has this data"
     yield wrap(f"Run these commands{where}. Each member pauses while it is defragmented.")
     yield from (f"  {each}" for each in report["commands"])

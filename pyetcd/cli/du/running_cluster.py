@@ -34,10 +34,9 @@ MEMBER_LIST = "/etcdserverpb.Cluster/MemberList"
 
 def read_cluster(args: Namespace, progress: ProgressLine) -> Database:
     """Raises CannotMeasure, ClusterError or OSError."""
-    endpoints = split_endpoints(args.source)
-    with closing(ClusterClient(endpoints, access_from_args(args))) as client:
+    with closing(ClusterClient(split_endpoints(args.source), access_from_args(args))) as client:
         try:
-            return _read(client, endpoints, progress)
+            return _read(client, progress)
         except (grpc.RpcError, ClusterError) as error:
             problem = f"{client.url}: {error_message(error)}" if isinstance(error, grpc.RpcError) else str(error)
             advice = f"; {AUTH_ADVICE}" if problem.endswith("etcdserver: permission denied") else ""
@@ -48,21 +47,50 @@ def read_cluster(args: Namespace, progress: ProgressLine) -> Database:
             ) from None
 
 
-def _read(client: ClusterClient, endpoints: list[str], progress: ProgressLine) -> Database:
+def _read(client: ClusterClient, progress: ProgressLine) -> Database:
     connect(client, CONNECT_SECONDS, without_quorum=True)
-    members = client.call(MEMBER_LIST, rpc.MemberListRequest(), rpc.MemberListResponse.FromString).members
+    meter, statuses = Progress(), []
     with tempfile.TemporaryFile() as file:  # It has no name, so it also disappears after SIGKILL.
-        meter = Progress()
-        stream_snapshot(client, partial(_download, file, meter, progress), meter)
-        status = client.status()
-        database = measure_file(f"/dev/fd/{file.fileno()}", client.url, progress)
+
+        def save(chunks: Iterator[bytes]) -> None:
+            statuses.append(client.status(client.endpoint))  # The snapshot is taken directly afterward.
+            _download(file, meter, progress, chunks)
+
+        stream_snapshot(client, save, meter)
+        database, status = measure_file(f"/dev/fd/{file.fileno()}", client.url, progress), statuses[-1]
     # etcd sends its file with the free pages. pyetcd builds a compact file, so only its status has the real size.
-    if database.size == database.in_use and status.dbSize >= status.dbSizeInUse >= database.usage.total.bytes:
-        database.size, database.in_use = status.dbSize, status.dbSizeInUse
+    if database.size == database.in_use:
+        database.in_use = status.dbSizeInUse if status.dbSizeInUse > database.usage.total.bytes else database.in_use
+        database.size = max(status.dbSize, database.in_use)
     quota = reported_quota(status, partial(client.http_get, "/metrics")) or 0
-    has_other_members = len(members) > len(client.endpoints)
-    database.cluster = Cluster(endpoints, client.access.user, quota if quota > 0 else None, has_other_members)
+    urls, unreachable = _find_voters(client, status.header)
+    database.cluster = Cluster(urls, client.access.user, quota if quota > 0 else None, unreachable)
     return database
+
+
+def _find_voters(client: ClusterClient, own: rpc.ResponseHeader) -> tuple[list[str], list[str]]:
+    """Return a working URL for each voter, and the names of the voters that have none.
+
+    ``etcdctl defrag`` waits for a member that is down, and fails for a learner. An advertised URL can also lead to
+    another cluster from this machine.
+    """
+    urls = {own.member_id: client.url}
+
+    def ask(endpoint: str) -> None:
+        member = client.for_endpoint(endpoint)
+        if (header := member.unauthenticated_header()) and header.cluster_id == own.cluster_id:
+            urls.setdefault(header.member_id, member.url)
+
+    members = client.call(MEMBER_LIST, rpc.MemberListRequest(), rpc.MemberListResponse.FromString).members
+    voters = [each for each in members if not each.isLearner]
+    for endpoint in client.endpoints if len(voters) > 1 else ():
+        ask(endpoint)
+    for voter in voters:
+        for url in voter.clientURLs:
+            if voter.ID not in urls and (endpoint := client.add_address(url)):
+                ask(endpoint)
+    found = [urls[each.ID] for each in voters if each.ID in urls] or [client.url]
+    return found, [each.name or f"{each.ID:x}" for each in voters if each.ID not in urls]
 
 
 def _download(file: IO[bytes], meter: Progress, progress: ProgressLine, chunks: Iterator[bytes]) -> None:

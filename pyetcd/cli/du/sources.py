@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import errno
 import fcntl
 import os
 import re
 from argparse import Namespace
 from pathlib import Path
-from tempfile import TemporaryDirectory
+from tempfile import TemporaryDirectory, gettempdir
 
 from pyetcd.backup.compressed_snapshots import open_snapshot
 from pyetcd.backup.errors import BackupError
@@ -42,6 +43,13 @@ def read_source(args: Namespace, progress: ProgressLine) -> Database:
     except PermissionError as error:
         raise CannotMeasure(
             f"cannot read {error.filename or source}: permission denied. Run the command as the owner of the data"
+        ) from None
+    except OSError as error:
+        if error.errno not in (errno.ENOSPC, errno.EDQUOT):
+            raise
+        raise CannotMeasure(
+            f"not enough space in {gettempdir()} for temporary copies from {source}. Set TMPDIR to a directory on a "
+            "larger file system"
         ) from None
     except CorruptBboltFile as error:
         raise CannotMeasure(f"{source} is not an intact etcd database ({error}). {_EXPECTED}") from None

@@ -168,7 +168,7 @@ def test_printed_command_quotes_its_options_and_passes_each_one_only_once(tmp_pa
     (password := tmp_path / "it's a password").write_text("$ecret\n")
     args = Namespace(cacert="a $b.pem", cert="same.pem", key="", user="root:$ecret", password_file=str(password))
     environment = {"ETCDCTL_ENDPOINTS": "other:2379", "ETCDCTL_CERT": "same.pem"}
-    command = etcdctl_command(args, Cluster(["https://[::1]:2379"], "root", None, False), environment)
+    command = etcdctl_command(args, Cluster(["https://[::1]:2379"], "root", None, []), environment)
     script = f'etcdctl() {{ printf "%s\\n" "$ETCDCTL_ENDPOINTS" "$ETCDCTL_PASSWORD" "$@"; }}; {command}'
     printed = subprocess.check_output(["bash", "-c", script], text=True).splitlines()
     assert "$ecret" not in command and printed == ["https://[::1]:2379", "$ecret", "--cacert=a $b.pem", "--user=root"]

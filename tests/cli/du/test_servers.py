@@ -16,7 +16,7 @@ from pyetcd.launch.kube_apiserver import KubeAPIServer
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.backup.programs import from_conda, source_program
 from tests.cli.test_snapshot_save import describe_files
-from tests.clusters.cluster import eventually
+from tests.clusters.cluster import Cluster, eventually
 from tests.migrate.workload import Client, Watcher
 from tests.servers import LOW_BCRYPT_COST, Server, command_under_test, etcdctl
 from tests.testing.control_plane.planes import CRD_FILE, manifest
@@ -136,6 +136,24 @@ def test_user_without_the_root_role_gets_advice_and_root_gets_commands_that_log_
         assert "hidden" not in str(report)
         run_commands(report)
         assert rows(du(server.url, "--user=root:hidden")) == {"(no slash)": [1, 2, 0, 0]}
+
+
+def test_commands_reach_the_live_members_and_the_report_names_the_dead_one(tmp_path, du):
+    with Cluster("ooo", tmp_path) as cluster:
+        cluster.move_leader("b")
+        dead, *live = cluster.members.values()
+        dead.kill()
+        report = du(f"{dead.url},{live[0].url}")
+        assert report["unreachable_members"] == ["a"] and dead.url not in report["commands"][-1]
+        assert all(each.url in report["commands"][-1] for each in live)
+        run_commands(report)
+
+
+def test_compaction_that_a_killed_member_has_only_in_its_wal_counts_as_finished(tmp_path, du):
+    with new_server("pyetcd", tmp_path) as server, closing(Client(server.endpoint)) as client:
+        client.compact(max(client.put(b"a", b"1") for _ in range(5)))
+        server.kill()
+        assert rows(du(server.data_dir)) == {"(no slash)": [1, 2, 0, 0]}
 
 
 def test_download_has_no_name_and_needs_room_for_a_margin(tmp_path, du, monkeypatch):
