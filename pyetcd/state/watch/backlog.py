@@ -50,10 +50,11 @@ class Held:
 class Backlog:
     """The responses of one stream that its transport has not accepted yet, oldest first."""
 
-    __slots__ = ("_budget", "items", "size")
+    __slots__ = ("_budget", "is_being_read", "items", "size")
 
     def __init__(self, budget: SendBudget) -> None:
         self._budget = budget
+        self.is_being_read = False  # whether the client has read since the backlog began
         self.items: list[Held] = []
         self.size = 0
 
@@ -145,8 +146,16 @@ class SendBudget:
 
     def enforce(self) -> None:
         """Discard backlogs until the rest fit. This can pause any watcher, so the caller must not iterate over them."""
+        if self.held_bytes <= BUDGET_BYTES:
+            return
+        # A slow reader has waited longer than streams that stalled a moment ago, so the latest readers come last.
+        protected, room = set(), BUDGET_BYTES // 2
+        for backlog in reversed(self.waiting):
+            if backlog.is_being_read and (room := room - backlog.size) >= 0:
+                protected.add(backlog)
         while self.held_bytes > BUDGET_BYTES and len(self.waiting) > 1:
-            next(iter(self.waiting.values()))()
+            stalled = next((each for each in self.waiting if each not in protected), next(iter(self.waiting)))
+            self.waiting[stalled]()
 
     def join(self, events: Sequence[bytes]) -> bytes:
         """Concatenate ``events``. Watchers with the same events share the result, until ``forget_joins`` is called."""

@@ -205,6 +205,7 @@ class ResponseStream:
         self._budget.waiting.pop(self._backlog, None)
         was_full, self.full = self.full, False
         self._hand_over()
+        self._backlog.is_being_read = bool(self._backlog.items)
         self.full = self.full or (was_full and bool(self._backlog.items))
 
     def close_queue(self) -> None:
@@ -243,7 +244,7 @@ class ResponseStream:
         self.flush()
         self._budget.waiting.pop(self._backlog, None)
         revisions, replies = self._backlog.discard_events()
-        self.full = True
+        self.full, self._backlog.is_being_read = True, False
         for watch_id, revision in revisions.items():
             self._rewind(self.watchers[watch_id], revision)
         try:

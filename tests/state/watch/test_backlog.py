@@ -72,6 +72,20 @@ def test_client_that_reads_in_bursts_is_not_paused_or_canceled_while_stalled_str
         reader.sink.reading = False
 
 
+def test_slow_reader_keeps_its_backlog_when_other_streams_stall_after_its_last_read():
+    world = World()
+    (reader,) = open_streams(world, 1)
+    for _ in range(20):
+        world.put(value=bytes(50_000))
+    reader.sink.pending = 0
+    reader.drained()
+    open_streams(world, 40, b"other")
+    for _ in range(20):
+        world.put(b"other", bytes(50_000))
+    world.compact(world.store.revision)
+    assert not reader.victims and read_all(world, reader) == list(range(2, 22))
+
+
 @pytest.mark.parametrize("stalled", [0, 1, 3])
 def test_event_that_is_larger_than_the_budget_is_delivered(stalled):
     world = World()
