@@ -73,6 +73,23 @@ def retries(server):
     server.create()
 
 
+def test_shuffled_test_with_as_many_objects_is_not_blamed_for_a_retry(search):
+    result = search(suite(1, 2, naming="random"), lambda server: (suite(2, naming="random")(server), retries(server)))
+    assert "Found 1 set" in result.output and "web-4 was created" in result.output
+
+
+def test_replacement_with_another_prefix_does_not_excuse_a_duplicate(search):
+    def replaces(server):
+        server.create(1, "db-")
+        server.send("DELETE", f"{PODS}/db-{server.count}")
+        server.create(1, "db-")
+
+    def tests(count):
+        return lambda server: (suite(count, 2)(server), replaces(server))
+
+    assert search(tests(1), tests(2)).status == 1
+
+
 @pytest.mark.parametrize(
     ("options", "endings", "is_named"),
     [((), FAILS, True), ((), [(0, False)] * 2, False), (["--accept-prefix=web-"], FAILS, False)],

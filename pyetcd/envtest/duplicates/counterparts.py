@@ -11,6 +11,7 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from pyetcd.envtest.duplicates.history import Family, Measured, RunHistory
+from pyetcd.envtest.duplicates.rule import first_stale_creation
 
 
 class Pair(NamedTuple):
@@ -19,6 +20,7 @@ class Pair(NamedTuple):
     lagged: Measured
     counterpart: Measured
     limit: int
+    has_unique_name: bool
     is_reordered: bool = False  # The family has the peak of another test, and another family has its counterpart's.
 
 
@@ -31,7 +33,24 @@ def pair_families(baseline: RunHistory, lagged: RunHistory) -> dict[Family, Pair
         for each in families:
             group = _group(each.family)
             groups[group if group in prefixes else group[:-1]][run].append(each)  # The other prefixes may be random.
-    return {pair.lagged.family: pair for runs in groups.values() for pair in _pair_group(*runs, baseline)}
+    paired = (_blame_stale_families(list(_pair_group(*runs, baseline)), lagged) for runs in groups.values())
+    return {pair.lagged.family: pair for pairs in paired for pair in pairs}
+
+
+def _blame_stale_families(pairs: list[Pair], lagged: RunHistory) -> list[Pair]:
+    """If shuffled tests have the same peak, give the surplus to a family that had a creation from a stale cache."""
+    stale: dict[int, list[int]] = defaultdict(list)  # the positions of families without a surplus, by their peak
+    suspects: list[int] = []
+    for position, pair in enumerate(pairs):
+        has_surplus = pair.lagged.peak > pair.limit
+        if not pair.has_unique_name and has_surplus != bool(first_stale_creation(lagged.timeline(pair.lagged.family))):
+            (suspects if has_surplus else stale[pair.lagged.peak]).append(position)
+    for position in suspects:
+        if others := stale[pairs[position].lagged.peak]:
+            suspect, other = pairs[position], pairs[others[-1]]
+            pairs[position] = other._replace(lagged=suspect.lagged)
+            pairs[others.pop()] = suspect._replace(lagged=other.lagged)
+    return pairs
 
 
 def _group(family: Family) -> tuple[str, ...]:
@@ -49,10 +68,10 @@ def _pair_group(before: Sequence[Measured], after: Sequence[Measured], baseline:
             # A family without a counterpart can belong to a repetition of any of these tests.
             counterpart = earlier[position] if position < len(earlier) else largest
             counterpart = counterpart or Measured(each.family, baseline.largest_peak(each.family), 0)
+            is_unique = len(earlier) == len(later) == stems[_stem(counterpart.family)] == 1
             if counterpart.peak == each.peak:
-                yield Pair(each, counterpart, each.peak)
+                yield Pair(each, counterpart, each.peak, is_unique)
             elif counterpart.peak:
-                is_unique = len(earlier) == len(later) == stems[_stem(counterpart.family)] == 1
                 changed.append((each, counterpart, is_unique))
 
     # If any order of the tests explains all peaks, then pairing the largest with the largest does.
@@ -62,9 +81,9 @@ def _pair_group(before: Sequence[Measured], after: Sequence[Measured], baseline:
     has_smaller_family = any(each.peak < counterpart.peak for each, counterpart, _ in changed)
     for (each, counterpart, has_unique_name), limit in zip(changed, limits, strict=False):
         if has_unique_name and not has_smaller_family:  # Otherwise, the names may not identify the tests.
-            yield Pair(each, counterpart, counterpart.peak)
+            yield Pair(each, counterpart, counterpart.peak, True)
         else:
-            yield Pair(each, counterpart, limit, limit == each.peak and counterpart.peak in peaks)
+            yield Pair(each, counterpart, limit, has_unique_name, limit == each.peak and counterpart.peak in peaks)
 
 
 def _stem(family: Family) -> str:

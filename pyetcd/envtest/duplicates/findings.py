@@ -64,9 +64,8 @@ def _doubt(baseline: RunHistory, lagged: RunHistory, pair: Pair, limit: int) -> 
     if not first_duplicate(lagged.timeline(family), limit):
         return "One was created while the cache showed enough, as for a timer or a replacement."
     is_ordinary_peak = peak <= baseline.largest_peak(family)
-    if (is_ordinary_peak and baseline.has_similar(family, limit, size)) or (
-        not family.owner_uid and baseline.always_has_size(family, size)
-    ):
+    is_ordinary_size = size == pair.counterpart.size or baseline.has_similar(family, limit, size)
+    if (is_ordinary_peak and is_ordinary_size) or (not family.owner_uid and baseline.always_has_size(family, size)):
         return "Both runs created the same number, so the lag may only have delayed their deletion."
     if peak <= pair.limit:
         return f"Another test had {pair.limit} without lag, and the tests may have run in another order."

@@ -48,9 +48,9 @@ _SCHEMA = f"""
     CREATE TABLE members ({_FAMILY}, name, created, PRIMARY KEY ({_FAMILY}, name)) WITHOUT ROWID;
     CREATE TABLE steps ({_MEMBER}, step, time, PRIMARY KEY ({_MEMBER}, step)) WITHOUT ROWID;
     CREATE TABLE peaks (resource, owner_kind, prefix, peak, size);
-    CREATE INDEX peaks_by_prefix ON peaks (resource, owner_kind, prefix, peak);
+    CREATE INDEX peaks_by_prefix ON peaks (resource, owner_kind, prefix, peak, size);
     CREATE INDEX sizes_by_prefix ON peaks (resource, owner_kind, prefix, size);
-    CREATE INDEX peaks_by_kind ON peaks (resource, owner_kind, peak, size);
+    CREATE INDEX peaks_by_kind ON peaks (resource, owner_kind, peak);
 """
 
 
@@ -91,9 +91,10 @@ class RunHistory:
         return int(known or self._database.execute(query, kind).fetchone()[0] or 0)  # A prefix can be random.
 
     def has_similar(self, family: Family, peak: int, size: int) -> bool:
-        """Return whether this run has a family with this peak and size, and the kind of another run's family."""
-        query = "SELECT 1 FROM peaks WHERE resource = ? AND owner_kind = ? AND peak = ? AND size = ?"
-        return bool(self._database.execute(query, (family.resource, family.owner_kind, peak, size)).fetchone())
+        """Return whether this run has a family with this peak and size, and the prefix of another run's family."""
+        query = "SELECT 1 FROM peaks WHERE resource = ? AND owner_kind = ? AND prefix = ? AND peak = ? AND size = ?"
+        values = family.resource, family.owner_kind, family.prefix, peak, size
+        return bool(self._database.execute(query, values).fetchone())
 
     def always_has_size(self, family: Family, size: int) -> bool:
         """Return whether this run has families with the prefix of another run's family, and all have ``size``."""
