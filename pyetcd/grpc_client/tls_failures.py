@@ -62,12 +62,12 @@ def _validity_problem(certificate: str | Path) -> str:
     except (OSError, ValueError, TLSError):
         return ""
     now = datetime.now(UTC)
-    if now > end:
-        return f"The client certificate {certificate} expired on {end:%Y-%m-%d at %H:%M:%S} UTC. Renew it"
+    if now > end:  # strftime would also import a module.
+        return f"The client certificate {certificate} expired on {end.date()} at {end.time()} UTC. Renew it"
     if now < start:
         return (
-            f"The client certificate {certificate} is not valid before {start:%Y-%m-%d %H:%M:%S} UTC. Check this "
-            "machine's clock"
+            f"The client certificate {certificate} is not valid before {start.date()} {start.time()} UTC. Check "
+            "this machine's clock"
         )
     return ""
 
