@@ -332,6 +332,8 @@ class Members(World):
         member, client = node.member, self.clients[node.name]
         if member.applied_index < self.history.last_index or member.applier.busy:
             return f"the entries after {member.applied_index}"
+        if member.hub.budget.held_bytes:
+            return "the responses that wait for a slow watcher"
         if member.hub.slow_count or not all(watcher.call and watcher.is_watching for watcher in client.watchers):
             return "a watcher that is behind"
         # The renewal of an expired lease waits for the revocation, which a CORRUPT alarm prevents.
