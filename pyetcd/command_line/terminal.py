@@ -23,13 +23,13 @@ def can_redraw(stream: IO[str]) -> bool:
     return stream.isatty() and not is_in_background(stream)
 
 
-class ProgressLine:
+class StatusLine:
     """Shows a progress line if standard error is a terminal, and erases it at the end of the ``with`` block."""
 
     def __init__(self) -> None:
         self._shown = 0.0
 
-    def __enter__(self) -> ProgressLine:
+    def __enter__(self) -> StatusLine:
         return self
 
     def __exit__(self, *exc: object) -> None:

@@ -196,6 +196,7 @@ def test_every_installed_subcommand_works_when_run_from_a_source_checkout(instal
     run("backup", "restore", archive, "--revision=2", "--output", snapshot)
     run("snapshot", "restore", snapshot, "--data-dir", restored)
     run("check", restored)
+    assert "(no slash)" in run("du", restored)
     run("compat", "list")
     assert "--kubernetes" in run("test-server", "--help")
     assert "--lag" in run("envtest", "--help")

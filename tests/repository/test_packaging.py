@@ -131,7 +131,7 @@ def test_source_archive_has_raft_extension_sources_and_no_binaries(unpacked: Pat
 def test_every_documented_make_target_exists_in_the_source_archive(unpacked: Path) -> None:
     """make must be able to read all its files and resolve every target that their comments name."""
     texts = [path.read_text() for path in (unpacked / "Makefile", *unpacked.rglob("*.mk"))]
-    targets = {name for text in texts for name in re.findall(r"^#\+? +make ([a-z-]+)", text, re.MULTILINE)}
+    targets = {name for text in texts for name in re.findall(r"^#\+? +make ([a-z0-9-]+)", text, re.MULTILINE)}
     assert {"serve", "test", "kubernetes", "releases"} <= targets
     done = subprocess.run(["make", "-n", *sorted(targets)], cwd=unpacked, capture_output=True, text=True)
     assert done.returncode == 0, done.stderr

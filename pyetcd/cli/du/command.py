@@ -9,7 +9,7 @@ from collections.abc import Sequence
 
 from pyetcd.command_line.option_types import Integer
 from pyetcd.command_line.parser import CommandParser
-from pyetcd.command_line.terminal import ProgressLine
+from pyetcd.command_line.terminal import StatusLine
 from pyetcd.command_line.termination import exit_on_termination
 from pyetcd.remote_cluster.connection_flags import add_connection_flags
 
@@ -26,7 +26,7 @@ def main(arguments: Sequence[str]) -> int:
 
     exit_on_termination()
     try:
-        with ProgressLine() as progress:
+        with StatusLine() as progress:
             database = read_source(args, progress)
     except READ_ERRORS as error:
         print(f"Error: {sentence(error)}", file=sys.stderr)

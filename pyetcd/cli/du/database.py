@@ -11,7 +11,7 @@ from typing import NamedTuple
 from google.protobuf.message import DecodeError
 
 from pyetcd.cli.du.usage import KeyUsage
-from pyetcd.command_line.terminal import ProgressLine
+from pyetcd.command_line.terminal import StatusLine
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.compaction import SCHEDULED
@@ -55,7 +55,7 @@ class Database:
         return max(self.usage.revision, self.compacted_revision)  # A compaction can remove the last row, a deletion.
 
 
-def measure_file(path: str, source: str, progress: ProgressLine) -> Database:
+def measure_file(path: str, source: str, progress: StatusLine) -> Database:
     """Read a bbolt file. Raises CannotMeasure, CorruptBboltFile or OSError."""
     with BboltReader(path) as reader:
         if not {Bucket.KEY, Bucket.META} <= set(reader.buckets):
@@ -69,7 +69,7 @@ def measure_file(path: str, source: str, progress: ProgressLine) -> Database:
         return _database(source, reader.size, pages * reader.meta.page_size, usage, reader.rows)
 
 
-def measure_backend(backend: RocksBackend, source: str, progress: ProgressLine) -> Database:
+def measure_backend(backend: RocksBackend, source: str, progress: StatusLine) -> Database:
     """Read a pyetcd database. Raises CorruptBboltFile or DiskFailure."""
     rows = backend.snapshot().rows
     return _database(
@@ -77,7 +77,7 @@ def measure_backend(backend: RocksBackend, source: str, progress: ProgressLine) 
     )
 
 
-def _read_keys(source: str, rows: Iterable[Row], progress: ProgressLine) -> KeyUsage:
+def _read_keys(source: str, rows: Iterable[Row], progress: StatusLine) -> KeyUsage:
     with _decoding(source):
         return KeyUsage(rows, lambda count: progress.show(f"Read {count:,} revisions"))
 

@@ -14,7 +14,7 @@ from typing import IO
 import grpc
 
 from pyetcd.cli.du.database import CannotMeasure, Cluster, Database, measure_file
-from pyetcd.command_line.terminal import ProgressLine
+from pyetcd.command_line.terminal import StatusLine
 from pyetcd.go_compat.sizes import human_bytes
 from pyetcd.migrate.preflight.facts import reported_quota
 from pyetcd.pb import rpc_pb2 as rpc
@@ -32,7 +32,7 @@ SPARE_BYTES = 128 << 20
 MEMBER_LIST = "/etcdserverpb.Cluster/MemberList"
 
 
-def read_cluster(args: Namespace, progress: ProgressLine) -> Database:
+def read_cluster(args: Namespace, progress: StatusLine) -> Database:
     """Raises CannotMeasure, ClusterError or OSError."""
     with closing(ClusterClient(split_endpoints(args.source), access_from_args(args))) as client:
         try:
@@ -47,7 +47,7 @@ def read_cluster(args: Namespace, progress: ProgressLine) -> Database:
             ) from None
 
 
-def _read(client: ClusterClient, progress: ProgressLine) -> Database:
+def _read(client: ClusterClient, progress: StatusLine) -> Database:
     connect(client, CONNECT_SECONDS, without_quorum=True)
     meter, statuses = Progress(), []
     with tempfile.TemporaryFile() as file:  # It has no name, so it also disappears after SIGKILL.
@@ -93,7 +93,7 @@ def _find_voters(client: ClusterClient, own: rpc.ResponseHeader) -> tuple[list[s
     return found, [each.name or f"{each.ID:x}" for each in voters if each.ID not in urls]
 
 
-def _download(file: IO[bytes], meter: Progress, progress: ProgressLine, chunks: Iterator[bytes]) -> None:
+def _download(file: IO[bytes], meter: Progress, progress: StatusLine, chunks: Iterator[bytes]) -> None:
     directory = tempfile.gettempdir()
     file.seek(0)
     file.truncate()

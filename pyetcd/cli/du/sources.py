@@ -15,7 +15,7 @@ from pyetcd.backup.errors import BackupError
 from pyetcd.base.installation import require_rocksdb
 from pyetcd.cli.du.database import CannotMeasure, Database, measure_backend, measure_file
 from pyetcd.command_line.redact_args import without_url_passwords
-from pyetcd.command_line.terminal import ProgressLine
+from pyetcd.command_line.terminal import StatusLine
 from pyetcd.errors import DiskFailure
 from pyetcd.remote_cluster.errors import ClusterError
 from pyetcd.server.datadir.classify import DirKind, classify_directory
@@ -31,7 +31,7 @@ _EXPECTED = "Pass a client URL such as http://127.0.0.1:2379, a snapshot file or
 _RUNNING = "To measure a running member, pass its client URL"
 
 
-def read_source(args: Namespace, progress: ProgressLine) -> Database:
+def read_source(args: Namespace, progress: StatusLine) -> Database:
     """Measure the database that ``args.source`` names. Raises one of READ_ERRORS."""
     source: str = args.source
     if _ENDPOINTS.match(source) and not os.path.exists(source):
@@ -55,7 +55,7 @@ def read_source(args: Namespace, progress: ProgressLine) -> Database:
         raise CannotMeasure(f"{source} is not an intact etcd database ({error}). {_EXPECTED}") from None
 
 
-def _read_path(path: str, wal_dir: str, progress: ProgressLine) -> Database:
+def _read_path(path: str, wal_dir: str, progress: StatusLine) -> Database:
     try:
         os.stat(path)
     except FileNotFoundError:
@@ -72,7 +72,7 @@ def _read_path(path: str, wal_dir: str, progress: ProgressLine) -> Database:
     return _read_member(path, wal_dir, progress)
 
 
-def _read_file(path: str, source: str, progress: ProgressLine) -> Database:
+def _read_file(path: str, source: str, progress: StatusLine) -> Database:
     with open(path, "rb") as file:
         try:
             fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
@@ -88,7 +88,7 @@ def _read_file(path: str, source: str, progress: ProgressLine) -> Database:
             return database
 
 
-def _read_member(path: str, wal_dir: str, progress: ProgressLine) -> Database:
+def _read_member(path: str, wal_dir: str, progress: StatusLine) -> Database:
     from pyetcd.server.offline_snapshot import apply_wal
 
     require_rocksdb()
