@@ -140,9 +140,9 @@ def test_changed_cluster_is_left_alone_and_the_advice_recovers_the_other(method,
         assert scene.is_running or state != "reversing", scene.log()
         if state == "reversing" and role == "source":
             scene.put(b"/after the restart")
-        command = first_command(wait_for_verdict(scene, role))
+        command = first_command(verdict := wait_for_verdict(scene, role))
         assert command.removesuffix(" --assume-source-lost" * (how == "foreign")) == ADVICE[method, state, role]
-        assert "--assume" not in command or "both clusters would accept writes" in wait_for_verdict(scene, role)
+        assert "--assume" not in command or "both clusters would accept writes" in verdict
         has_survivor = state != "copying"
         assert (
             not has_survivor
