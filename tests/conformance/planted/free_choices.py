@@ -73,8 +73,15 @@ def ids(cluster, member):
 
 
 def changing(kind):
+    """Return the changes that give each header a new value. The member list of a correct server stays the same."""
     numbers = count(1)
-    return everywhere(kind, lambda _: next(numbers))
+
+    def apply(message, _state=None):
+        for parent, field, value in scalar_fields(message):
+            if field.full_name == f"etcdserverpb.ResponseHeader.{kind}" and value:
+                setattr(parent, kind, next(numbers))
+
+    return [Bug(name, None, apply) for name in RPCS]
 
 
 def shifted_revisions(offset):
