@@ -13,6 +13,7 @@ from threading import RLock
 from typing import Any
 
 from pyetcd.launch.proxies import exceptions
+from pyetcd.launch.watchdog import MARK_VARIABLE
 
 _HARMLESS = re.compile(
     r"ETCD_(EXPERIMENTAL_)?("
@@ -52,17 +53,24 @@ def start_process(
 
     Args:
         command: The program and its arguments.
-        env: The complete environment. The default is ``inherited_environment(command)``.
+        env: The environment, to which the watchdog's mark is added. The default is ``inherited_environment(command)``.
         temporary_directory: A directory to delete after the current process has exited.
         options: Other arguments for ``subprocess.Popen``.
 
     Raises:
         OSError: If the process or the watchdog cannot be started.
     """
+    mark = os.urandom(16).hex()
+    environment = {**(inherited_environment(command) if env is None else env), MARK_VARIABLE: mark}
     WATCHDOG.start()
-    process = subprocess.Popen(command, env=inherited_environment(command) if env is None else env, **options)
+    WATCHDOG.watch(None, temporary_directory, mark)
     try:
-        WATCHDOG.watch(process.pid, temporary_directory)
+        process = subprocess.Popen(command, env=environment, **options)
+    except OSError:
+        WATCHDOG.watch(None, None, mark)
+        raise
+    try:
+        WATCHDOG.watch(process.pid, temporary_directory, mark)
     except BaseException:
         with process:
             process.kill()
@@ -91,8 +99,8 @@ class _Watchdog:
             finally:
                 os.close(reading)
 
-    def watch(self, pid: int, directory: Path | None) -> None:
-        line = json.dumps([pid, directory and str(directory.absolute())]).encode() + b"\n"
+    def watch(self, pid: int | None, directory: Path | None, mark: str | None = None) -> None:
+        line = json.dumps([pid, directory and str(directory.absolute()), mark]).encode() + b"\n"
         with self._lock:
             try:
                 os.write(self._pipe, line)

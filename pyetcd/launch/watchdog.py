@@ -1,7 +1,8 @@
 """A program that ends the temporary processes of its owner when the owner exits, even after SIGKILL.
 
-The owner (temporary_process.py) writes one JSON line ``[process ID, directory or null]`` for each process to this
-program's standard input. The pipe closes when the owner exits.
+The owner (temporary_process.py) writes JSON lines ``[process ID, directory, mark]`` to this program's standard input,
+with null for each missing value. The pipe closes when the owner exits. The owner can be killed before it learns the ID
+of a new process, so it first sends a unique mark, which it also puts in the environment of that process.
 
 Linux's PR_SET_PDEATHSIG is no alternative. Its signal arrives when the thread that started the process ends, and does
 not reach a server that a wrapper script has started.
@@ -22,6 +23,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
 GRACE_SECONDS = 2.0
+MARK_VARIABLE = "PYETCD_PROCESS_MARK"
 
 Process = tuple[int, str]
 """A process ID and a start time. The start time distinguishes a process from a later process with the same ID."""
@@ -109,17 +111,33 @@ def wait(processes: set[Process], seconds: float) -> set[Process]:
     return set()
 
 
+def find_marked(marks: set[str]) -> set[Process]:
+    """Return the processes that have one of the marks. Systems without /proc have none."""
+    wanted, found = {f"{MARK_VARIABLE}={mark}".encode() for mark in marks}, set[Process]()
+    deadline = time.monotonic() + GRACE_SECONDS
+    while wanted and not found and time.monotonic() < deadline:
+        time.sleep(0.02)  # A new process closes the owner's pipe before it has its own environment.
+        for process in running():
+            with suppress(OSError), open(f"/proc/{process[0]}/environ", "rb") as file:
+                if wanted.intersection(file.read().split(b"\0")):
+                    found.add(process)
+    return found
+
+
 def main() -> None:
     signal.signal(signal.SIGTERM, signal.SIG_IGN)  # A service manager sends SIGTERM to every process.
     if os.fork():  # The owner must not be left with a child that it cannot wait for.
         os._exit(0)
-    processes, directories = set[Process](), set[str]()
+    processes, directories, starting = set[Process](), set[str](), set[str]()
     for line in sys.stdin:
-        pid, directory = json.loads(line)
-        processes.update(running(pid))
+        pid, directory, mark = json.loads(line)
+        if pid:
+            processes.update(running(pid))
+        starting ^= {mark} if mark else set()  # A mark is sent before and after the start.
         if directory:
             directories.add(directory)
     end(processes)
+    end(find_marked(starting))
     for directory in directories:
         shutil.rmtree(directory, ignore_errors=True)
 

@@ -27,6 +27,22 @@ if os.fork():  # The forked copy outlives the parent.
     print(server.pid, server.folder, flush=True)
 sys.stdin.read()
 """
+KILLED_DURING_THE_START = """
+import os, pathlib, signal, subprocess, sys
+from pyetcd.launch.temporary_process import start_process
+
+def start_and_die(*arguments, start=subprocess.Popen, **options):
+    process = start(*arguments, **options)
+    if "sh" in process.args:
+        print(process.stdout.readline().decode(), flush=True)
+        os.kill(os.getpid(), signal.SIGKILL)
+    return process
+
+subprocess.Popen = start_and_die
+start_process(
+    ["sh", "-c", "sleep 300 & echo $$ $!; wait"], temporary_directory=pathlib.Path(sys.argv[1]), stdout=subprocess.PIPE
+)
+"""
 MEMBER_SETTINGS = "WAL_DIR DATA_DIR CONFIG_FILE NAME LOG_OUTPUTS LISTEN_METRICS_URLS DISCOVERY_SRV FUTURE_SETTING"
 DIRECT_POPEN = {
     "migrate/switch/proxy_control.py": "A relay ends after one request, or when its standard input closes.",
@@ -51,6 +67,14 @@ def test_wrapped_server_outlives_its_starting_thread_but_not_its_killed_parent()
         parent.kill()
         eventually(lambda: not Path(folder).exists())
         eventually(lambda: not watchdog.running(int(pid)) and not watchdog.running(server.pid))
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="The watchdog reads /proc")
+def test_process_ends_if_its_parent_is_killed_before_it_has_reported_the_id(tmp_path):
+    (directory := tmp_path / "temporary").mkdir()
+    parent = subprocess.run([sys.executable, "-c", KILLED_DURING_THE_START, directory], stdout=subprocess.PIPE)
+    wrapper, server = map(int, parent.stdout.split())
+    eventually(lambda: not watchdog.running(wrapper) and not watchdog.running(server) and not directory.exists())
 
 
 def test_watchdog_ignores_a_later_process_with_the_same_id():
