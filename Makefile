@@ -144,7 +144,7 @@ test-all: test-tools releases-if-go
 test-compiled: backup-peers test-tools releases kine-binary compiled
 	PYETCD_UNDER_TEST="'$(CURDIR)/build/compiled/bin/pyetcd'" $(TEST) $(BRIEF) $(PYTEST)
 
-test-release: backup-peers test-tools releases kine-binary current-haproxy
+test-release: backup-peers test-tools releases kine-binary current-haproxy build/helm/bin/helm build/helm3/bin/helm
 	$(TEST) --release -m release $(PYTEST)
 
 release-check: $(VENV)/pyvenv.cfg
@@ -301,8 +301,9 @@ migrate-bench: $(VENV)/.installed-test bytecode $(PEERS)/.built releases
 exploration: $(VENV)/.installed-test backup-peers build/helm/bin/helm
 	PATH="$(CURDIR)/build/helm/bin:$$PATH" $(RUN_TESTS) $(CACHE) -s tests/testing/control_plane/scheduled.py $(PYTEST)
 
-build/helm/bin/helm:
-	micromamba create --yes --quiet --prefix "$(CURDIR)/build/helm" --override-channels --channel conda-forge kubernetes-helm
+build/helm/bin/helm build/helm3/bin/helm: build/%/bin/helm:
+	micromamba create --yes --quiet --prefix "$(CURDIR)/build/$*" --override-channels --channel conda-forge \
+	  kubernetes-helm=$(if $(filter helm3,$*),3,4)
 
 .PHONY: envtest
 envtest: $(VENV)/.installed-test backup-peers

@@ -1,7 +1,8 @@
 """Find the last revision before the deletion of a Kubernetes object began.
 
 A deletion begins when the object, its Namespace or its CustomResourceDefinition gets a ``deletionTimestamp``.
-Finalizers can keep the object's key in etcd for any time after that.
+Finalizers can keep the object's key in etcd for any time after that. The deletion of a Helm release's record begins
+when Helm marks it as uninstalling.
 """
 
 from __future__ import annotations

@@ -7,9 +7,10 @@ import shlex
 from typing import NamedTuple
 
 from .compression import decompress
+from .helm_releases import RECORD_KINDS, UNINSTALLING, uninstalling_release
 from .key_layout import NAMESPACES
 from .object_format import ENCRYPTED, is_object
-from .protobuf_objects import MAGIC, has_deletion_timestamp, read_type
+from .protobuf_objects import MAGIC, decode_object, has_deletion_timestamp, read_type
 
 RESOURCE_NAMES = {b"minions": b"nodes", b"controllers": b"replicationcontrollers", b"specs": b"services"}
 """The resources that have another name in etcd keys than in the API."""
@@ -30,9 +31,11 @@ def summarize(value: bytes) -> ObjectSummary | None:
         value = decompress(value)
         if value.startswith(MAGIC):
             (version, kind), is_terminating = read_type(value), has_deletion_timestamp(value)
+            if kind in RECORD_KINDS and UNINSTALLING.encode() in value:  # Decoding every object would be slow.
+                is_terminating |= bool(uninstalling_release(decode_object(value).fields))
         elif is_object(fields := json.loads(value)):
             version, kind = fields["apiVersion"], fields["kind"]
-            is_terminating = bool(fields["metadata"].get("deletionTimestamp"))
+            is_terminating = bool(fields["metadata"].get("deletionTimestamp") or uninstalling_release(fields))
         else:
             return None
     except (ValueError, RecursionError):

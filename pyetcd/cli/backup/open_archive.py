@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import argparse
 import os
+import shlex
 
-from pyetcd.backup.errors import EncryptionKeyError
+from pyetcd.backup.errors import BackupError, EncryptionKeyError
 from pyetcd.backup.storage.location import ArchiveLocation
 from pyetcd.backup.storage.storage import Storage
 from pyetcd.base.encryption_keys import KeyFileError, read_key
@@ -17,6 +18,12 @@ def open_storage(args: argparse.Namespace) -> Storage:
     Raises BackupError if the location holds no usable archive, or if the encryption key is invalid or does not match
     the archive. Raises OSError if the location or the key file cannot be read.
     """
+    if os.path.isfile(args.archive):
+        raise BackupError(
+            f"{args.archive} is a file, but this command needs an archive, which is a directory or a bucket URL. If it "
+            f"is a snapshot, read it with 'pyetcd backup serve {shlex.quote(args.archive)}', or restore it with "
+            "'pyetcd snapshot restore'"
+        )
     return ArchiveLocation(args.archive, read_encryption_key(args)).open_for_reading()
 
 

@@ -18,6 +18,7 @@ from pyetcd.backup.archive import Archive, with_archive
 from pyetcd.backup.errors import BackupError
 from pyetcd.backup.kubernetes.deletion_start import DeletionStarts
 from pyetcd.backup.kubernetes.encryption import read_encryption_keys
+from pyetcd.backup.kubernetes.helm_releases import uninstalling_release
 from pyetcd.backup.partial_recovery.kubeconfig import read_kubeconfig
 from pyetcd.backup.partial_recovery.kubernetes_api import APIRequestRejected, KubernetesAPI
 from pyetcd.backup.partial_recovery.object_selection import ArchivedObject, ObjectQuery, ObjectSelector
@@ -123,9 +124,10 @@ def _recover_objects(args: argparse.Namespace) -> int:
         if revision := min(starts.revisions_before([(selector.key_of(each), found.revision) for each in required])):
             option = f" --timeline {found.timeline}" if archive.catalog.newest_timeline > 1 else ""
             return f"To recover the state from before the deletion began, use --revision {revision}{option}"
+        began = terminating.fields["metadata"].get("deletionTimestamp", "the deletion")
         return (
-            f"Choose a time before {terminating.fields['metadata']['deletionTimestamp']} in an older archive or "
-            "timeline, because this timeline has no earlier state of the object"
+            f"Choose a time before {began} in an older archive or timeline, because this timeline has no earlier state "
+            "of the object"
         )
 
     def outcomes(api: KubernetesAPI) -> Iterable[RecoveryOutcome]:
@@ -137,6 +139,14 @@ def _recover_objects(args: argparse.Namespace) -> int:
         except AlreadyTerminating as error:
             advice = with_archive(open_storage(args), partial(suggest_revision, error.archived))
             raise BackupError(f"{error}. Nothing was changed. {advice}") from None
+        # This is no error, because a release that is stuck must not prevent the recovery of its namespace.
+        for record in objects:
+            if release := uninstalling_release(record.fields):
+                advice = with_archive(open_storage(args), partial(suggest_revision, record))
+                warn(
+                    f"Helm was uninstalling the release {escape_unprintable(release)} at revision {found.revision}, so "
+                    f"'helm upgrade' will reject it. {advice}. If you have already recovered it, add --overwrite"
+                )
         if args.dry_run and recovery.operator_kinds:
             warn(
                 f"stop the operators of these kinds during the recovery: {', '.join(sorted(recovery.operator_kinds))}. "

@@ -32,6 +32,17 @@ LIVE_JSON, ENDING_JSON = (
     json.dumps({"apiVersion": "v1", "kind": "Run", "metadata": {}, section: {"deletionTimestamp": "1"}}).encode()
     for section in ("spec", "metadata")
 )
+RELEASE = b"/registry/secrets/shop/sh.helm.release.v1.web.v1"
+
+
+def release_record(status, owner="helm"):
+    labels = [
+        (11, message((1, key), (2, value))) for key, value in dict(name="web", owner=owner, status=status).items()
+    ]
+    return RELEASE, stored("Secret", (1, "sh.helm.release.v1.web.v1"), (3, "shop"), *labels)[0]
+
+
+UNINSTALLED = [(KEY, LIVE), release_record("deployed"), release_record("uninstalling"), (KEY, None), (RELEASE, None)]
 
 
 @pytest.fixture
@@ -64,6 +75,11 @@ HISTORIES = {
     "after its namespace": ([(KEY, LIVE), (SHOP, ENDING_SHOP), (KEY, ENDING), (SHOP, None), (KEY, None)], [3, 3]),
     "with its definition": ([(DEFINITION, b""), (CUSTOM, LIVE_JSON), (DEFINITION, ENDING_JSON), (CUSTOM, None)], [4]),
     "other etcd prefix": ([(b"/b/pods/n/a", LIVE), (b"/b/pods/n/a", ENDING), (b"/b/pods/n/a", None)], [3]),
+    "Helm release": (UNINSTALLED, [5, 4]),
+    "labels of another tool": (
+        [*(release_record(each, "other") for each in ("a", "uninstalling")), (RELEASE, None)],
+        [4],
+    ),
     "not Kubernetes": ([(b"/app/a", LIVE_JSON), (b"/app/a", ENDING_JSON), (b"/app/a", None)], [4]),
 }
 
@@ -141,3 +157,27 @@ def test_recovery_fails_only_if_a_named_object_was_being_deleted(archive, capsys
     command = f"backup recover {archive} --kubeconfig=unused --namespace=shop --dry-run {options}"
     assert main(command.split()) == status
     assert text in "".join(capsys.readouterr())
+
+
+@pytest.mark.parametrize(("revision", "is_warned"), [(4, False), (5, True)])
+def test_recovery_warns_if_helm_was_uninstalling_a_release(archive, capsys, monkeypatch, revision, is_warned):
+    record(archive, UNINSTALLED)
+    monkeypatch.setattr(partial_recovery, "read_kubeconfig", Mock())
+    monkeypatch.setattr(partial_recovery, "KubernetesAPI", lambda _: Mock(discover=list, get=lambda _: None))
+    assert (
+        main(f"backup recover {archive} --kubeconfig=unused --namespace=shop --dry-run --revision={revision}".split())
+        == 0
+    )
+    output = capsys.readouterr()
+    assert "3 created" in output.out
+    assert bool(re.search("uninstalling the release web .* use --revision 4", output.err)) == is_warned
+
+
+@pytest.mark.parametrize(
+    "command", ["recover --kubeconfig=unused --namespace=shop --at=latest", "history --deleted", "list"]
+)
+def test_snapshot_file_in_place_of_an_archive_gets_the_commands_for_snapshots(tmp_path, capsys, monkeypatch, command):
+    (tmp_path / "saved.db").touch()
+    monkeypatch.setattr(partial_recovery, "read_kubeconfig", Mock())
+    assert main(["backup", *command.split(), str(tmp_path / "saved.db")]) == 1
+    assert "needs an archive" in (error := capsys.readouterr().err) and f"backup serve {tmp_path}/saved.db" in error
