@@ -62,6 +62,8 @@ def photograph(url: str, profile: Path) -> None:
         press(browser, "checkout")
         browser.click("#as-changes")
         browser.wait("document.querySelector('#value .came')")
+        browser.wait("!document.getElementById('recover-line').hidden")
+        browser.set_viewport(1100, browser.run("document.documentElement.scrollHeight"))
         browser.run("window.scrollTo(0, 0)")
         browser.screenshot(DOCS / "images" / "backup-ui.png")
 
