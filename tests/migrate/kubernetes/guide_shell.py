@@ -38,6 +38,12 @@ class GuideShell:
             script = script.replace(f"migrate {name}", " ".join(("migrate", name, *limits)))
         return script.replace("/etc/kubernetes", str(self.folder)).replace("/var/lib/", "")
 
+    def reserve_peer_port(self, address: str) -> None:
+        """Map a client address to a port whose successor is also free, because a member's script uses it for peers."""
+        while (port := free_port()) + 1 != free_port():
+            pass
+        self.addresses[address] = f"127.0.0.1:{port}"
+
     def run(self, block: str) -> str:
         return run(self._localize(block), self.folder)
 

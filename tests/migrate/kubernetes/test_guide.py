@@ -28,7 +28,8 @@ from tests.upstream_tools import require_tool
 pytestmark = pytest.mark.all
 
 PAGE = "guides/migration/kubernetes.md"
-DEFINITIONS, START_PROXY, START_MOVE, RESTORE = blocks(PAGE, "sh", "Differences from a move")
+DEFINITIONS, START_PROXY, START_MOVE = blocks(PAGE, "sh", "Differences from a move")
+*_, MEMBER, CUTOVER, _, ROLLBACK, COMPLETE, _ = blocks("guides/migration/move.md", "sh", "Steps")
 CONFIG_MAPS, EVENTS = config_maps_path("default"), "/api/v1/namespaces/default/events"
 
 
@@ -112,10 +113,7 @@ def await_following(data_dir):
 
 
 def switch_back_and_forth(shell, plane):
-    *_, cutover, _, rollback, complete, _ = blocks("guides/migration/move.md", "sh", "Steps")
-    (proxies,) = blocks("guides/migration/hold-clients.md", "text", "Proxies on several machines")
-    cutover = cutover.replace("migrate cutover", f"migrate cutover {proxies.strip()}")
-    for block in (cutover, rollback, cutover, complete):
+    for block in (CUTOVER, ROLLBACK, CUTOVER, COMPLETE):
         shell.run(block)
         plane.await_writes()
     plane.check()
@@ -144,12 +142,14 @@ def test_move_to_etcd_3_7_and_back_fails_no_request_and_loses_no_informer_event(
     plane = BusyControlPlane(shell, shell.proxy_urls)
     for stop_signal in restarts:
         restart_old_members(shell, plane, stop_signal)
-    move = shell.start("move", START_MOVE)
-    assert until((shell.folder / "seed.db").exists)
-    plane.await_writes()
-    first_line, _, rest = RESTORE.partition("\n")
     for n in "123":
-        shell.start(f"new{n}", first_line.replace("new1", f"new{n}").replace(".11:", f".1{n}:") + "\n" + rest)
+        shell.reserve_peer_port(f"10.0.0.1{n}:2379")
+    move = shell.start("move", START_MOVE)
+    assert until(lambda: "Leave this command running" in (shell.folder / "move.log").read_text())
+    plane.await_writes()
+    for n in "123":
+        assert "--watch-progress-notify-interval=5s" in (shell.folder / f"m{n}.sh").read_text()
+        shell.start(f"new{n}", MEMBER.replace("m1", f"m{n}"))
     await_following(shell.folder / "move")
     switch_back_and_forth(shell, plane)
     assert move.wait(120) == 0
@@ -159,6 +159,7 @@ def test_move_to_etcd_3_7_and_back_fails_no_request_and_loses_no_informer_event(
 def test_move_to_pyetcd_and_back_fails_no_request_and_loses_no_informer_event(shell):
     plane = BusyControlPlane(shell, shell.proxy_urls[:1])
     (start,) = blocks("guides/migration/replication.md", "sh", "Keep mutual TLS")
-    shell.start("mirror", start)
+    (proxies,) = blocks("guides/migration/hold-clients.md", "text", "Proxies on several machines")
+    shell.start("mirror", start.replace(" &", f" {proxies.strip()} &"))
     await_following(shell.folder / "mirror")
     switch_back_and_forth(shell, plane)
