@@ -41,8 +41,8 @@ def healthy(url: str, process: subprocess.Popen[bytes]) -> bool:
     return False
 
 
-def test_go_example_of_the_guide_is_the_code_of_the_envtest_suite():
-    (example,) = blocks("guides/testing/kubernetes-operators.md", "go")
+def test_go_example_of_the_manual_is_the_code_of_the_envtest_suite():
+    (example,) = blocks("reference/control-plane.md", "go")
     assert example.expandtabs(4) in (Path(__file__).parent / "envtest/existing_cluster_test.go").read_text().expandtabs(
         4
     )
