@@ -16,14 +16,14 @@ from pyetcd.client.core.failures import KNOWN
 from pyetcd.client.core.leases import ClientLease
 from pyetcd.launch.etcd_process import EtcdProcess
 from tests.client.conftest import KINDS, command_of
-from tests.doc_pages import DOCS, blocks
+from tests.doc_pages import DOCS, blocks, section
 
 PAGES = ("python-client", "client/watches", "client/locks", "client/errors")
 EXPECTED = re.compile(r"(?:print\(.*\)|if change\.deleted:)  # (.*)$", re.M)
 
 
-def test_guide_lists_every_server_error_class() -> None:
-    listed = (DOCS / "guides/client/errors.md").read_text().split("- Rejected requests: ")[1].split("\n## ")[0]
+def test_reference_lists_every_server_error_class() -> None:
+    listed = (DOCS / "reference/api/errors.md").read_text().split("- Rejected requests: ")[1].split("\n## ")[0]
     refusals, _, unavailable = listed.partition("- Subclasses of `Unavailable`: ")
     kinds = {kind.__name__: issubclass(kind, client.Unavailable) for kind in KNOWN.values()}
     assert set(re.findall(r"`(\w+)`", refusals)) == {name for name, is_away in kinds.items() if not is_away}
@@ -32,11 +32,11 @@ def test_guide_lists_every_server_error_class() -> None:
     assert [name for name in kinds if getattr(client, name).__name__ != name] == []
 
 
-def test_guide_names_every_exported_error() -> None:
+def test_manual_names_every_exported_error() -> None:
     kinds = {name: getattr(client, name) for name in client.__all__}
     errors = {name for name, kind in kinds.items() if isinstance(kind, type) and issubclass(kind, client.EtcdError)}
-    section = (DOCS / "guides/client/errors.md").read_text()
-    assert errors <= set(re.findall(r"`(\w+)`", section))
+    text = (DOCS / "guides/client/errors.md").read_text() + section("reference/api/errors.md", "Errors from the server")
+    assert errors <= set(re.findall(r"`(\w+)`", text))
 
 
 @pytest.mark.usefixtures("long_timeouts")
