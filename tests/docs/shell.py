@@ -21,7 +21,7 @@ BACKGROUND_SERVER = re.compile(r"^(pyetcd [^>\n]*) &$", re.MULTILINE)
 """Matches a server that starts in the background and does not redirect its log."""
 WAIT_UNTIL_READY = r'\1 2>log & until grep -qs "ready to serve" log; do sleep 0.1; done; mv log log.$!'
 
-ON_DEFAULT_PORTS = re.compile(r"(pyetcd --data-dir (?:demo|copy)\.etcd) &$", re.MULTILINE)
+ON_DEFAULT_PORTS = re.compile(r"(pyetcd --data-dir (?:demo|copy|restored)\.etcd) &$", re.MULTILINE)
 START = "pyetcd --data-dir demo.etcd &\n"
 """The command that starts a server on the default ports, as in the quick start."""
 START_WITH_KEY = f"{START}server=$!\netcdctl put greeting hello\n"

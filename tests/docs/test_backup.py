@@ -62,7 +62,7 @@ def test_commands_in_the_backup_guide_recover_deleted_keys(
     """The commands copy the keys back into the running cluster. They also restore a separate data directory."""
     with EtcdProcess(str(require_tool("etcd"))) as etcd:
         served = f"127.0.0.1:{free_port()}"
-        run, serve, restore, unpack = lines(etcd.endpoint, served)
+        run, serve, restore = lines(etcd.endpoint, served)
         recover = blocks("guides/backup/partial-recovery.md", "sh")[1].replace("127.0.0.1:2379", etcd.endpoint)
         client = Client(etcd.endpoint)
         client.put(b"/shop/apples", b"7")
@@ -76,8 +76,11 @@ def test_commands_in_the_backup_guide_recover_deleted_keys(
             with GuideCommand(serve.replace(EXAMPLE_TIME, second), tmp_path, "serves"):
                 assert Client(served).get_all().kvs == before
     GuideCommand(restore.replace(EXAMPLE_TIME, second), tmp_path).run()
-    GuideCommand(unpack, tmp_path).run()
-    with EtcdProcess(str(require_tool("etcd")), flags=[f"--data-dir={tmp_path / 'before.etcd'}"]) as restored:
+    unpack, check = blocks("guides/disaster-recovery.md", "sh", "Restore a snapshot")[2:4]
+    unpack = unpack.replace("backup.db", "before.db").replace("--bump-revision $bump --mark-compacted", "")
+    GuideCommand(unpack.replace("pyetcd", "etcdutl"), tmp_path).run()
+    GuideCommand(check, tmp_path).run()
+    with EtcdProcess(str(require_tool("etcd")), flags=[f"--data-dir={tmp_path / 'restored.etcd'}"]) as restored:
         assert Client(restored.endpoint).get_all().kvs == before
 
 
