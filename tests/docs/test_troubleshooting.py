@@ -1,4 +1,4 @@
-"""Every error message that the troubleshooting guide quotes exists in the source."""
+"""Every error message that the troubleshooting guide or the error reference quotes exists in the source."""
 
 from __future__ import annotations
 
@@ -41,7 +41,8 @@ def is_in_source(message: str) -> bool:
 
 
 def test_every_message_quoted_in_the_troubleshooting_guide_exists_in_the_source_code() -> None:
-    messages = re.findall(r"^> (.+)$", (DOCS / "guides/troubleshooting.md").read_text(), re.MULTILINE)
+    text = "".join((DOCS / page).read_text() for page in ("guides/troubleshooting.md", "reference/error-messages.md"))
+    messages = re.findall(r"^> (.+)$", text, re.MULTILINE)
     assert len(messages) > 25
     assert [message for message in messages if not is_in_source(message)] == []
 
