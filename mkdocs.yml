@@ -104,12 +104,33 @@ nav:
       - reference/cli.md
       - reference/server-flags.md
       - reference/json-output.md
-      - reference/faults.md
-      - reference/backup.md
-      - reference/move.md
-      - reference/cutover.md
-      - reference/mirror.md
-      - reference/metrics.md
+      - Server:
+          - reference/tls.md
+          - reference/metrics.md
+          - reference/logs.md
+          - reference/images.md
+          - reference/error-messages.md
+          - reference/upgrade-notes.md
+      - Backup and recovery:
+          - reference/backup.md
+          - reference/recovery.md
+          - reference/kubernetes-recovery.md
+      - Migration:
+          - reference/move.md
+          - reference/cutover.md
+          - reference/proxy.md
+          - reference/mirror.md
+          - reference/rolling-replacement.md
+          - reference/import.md
+          - reference/export.md
+          - reference/replay.md
+      - Testing:
+          - reference/test-servers.md
+          - reference/control-plane.md
+          - reference/fault-exploration.md
+          - reference/envtest.md
+          - reference/conformance.md
+          - reference/faults.md
       - Python API:
           - reference/api/client.md
           - reference/api/client-asyncio.md

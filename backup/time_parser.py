@@ -43,7 +43,7 @@ def parse_time(text: str, current_time: int, zone: tzinfo | None = None) -> int:
     """Parse a point in time into Unix time in milliseconds.
 
     A time without a time zone is in ``zone``, which defaults to the local time zone. A time of day means its latest
-    occurrence before ``current_time``. For the formats, see docs/guides/backup/point-in-time-recovery.md.
+    occurrence before ``current_time``. For the formats, see docs/reference/backup.md.
 
     Raises BackupError if the format or the time zone is unknown, or if the time is out of range. Also raises
     BackupError if daylight saving time skips or repeats the time on the given date.

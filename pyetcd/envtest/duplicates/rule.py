@@ -1,4 +1,4 @@
-"""Tells duplicates from replicas, as described in docs/guides/testing/envtest.md#how-duplicates-are-recognized."""
+"""Tells duplicates from replicas, as described in docs/reference/envtest.md#how-duplicates-are-recognized."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """Finds and repairs the wrong members that earlier pyetcd versions copied from etcd's database.
 
-See docs/guides/upgrades.md#check-a-cluster-that-was-migrated-from-etcd.
+See docs/reference/upgrade-notes.md#check-a-cluster-that-was-migrated-from-etcd.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
 """Fault injection for testing how clients handle the failures that can occur in a real cluster.
 
-See docs/guides/testing/pytest.md#faults.
+See docs/reference/test-servers.md#faults.
 """

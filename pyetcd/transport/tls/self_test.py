@@ -1,7 +1,7 @@
 """Finds certificates that will not work, by running TLS handshakes of a member with itself in memory.
 
-OpenSSL rejects some chains that Go accepts (docs/guides/tls.md#certificates-that-only-etcd-accepts). A member need not
-trust its own certificate, so a failed verification counts only if a trusted CA has signed that certificate.
+OpenSSL rejects some chains that Go accepts (docs/reference/tls.md#certificates-that-only-etcd-accepts). A member need
+not trust its own certificate, so a failed verification counts only if a trusted CA has signed that certificate.
 """
 
 from __future__ import annotations
