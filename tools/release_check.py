@@ -1,8 +1,8 @@
 """Run the checks that CI leaves out, and print which stages passed, failed and were not run.
 
-The logs and results are saved in build/release-check. If the working tree is clean, the table includes earlier results
-for the same commit, so the stages can run at different times. A failed run stays in the table. The exit status is 0 if
-all selected stages passed this time.
+The logs and results are saved in build/release-check. If the working tree is clean, the table includes earlier results,
+so the stages can run at different times. Each stage shows all of its runs, including failed ones, at the newest commit
+of this branch that it has tested. The exit status is 0 if all selected stages passed this time.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ import shutil
 import subprocess
 import sys
 import time
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 
 RESULTS = Path("build/release-check")
@@ -80,6 +80,7 @@ class Result:
     outcome: str = NOT_RUN
     seconds: int = 0
     details: str = ""
+    commit: str = ""
 
 
 def git(*arguments: str) -> bytes:
@@ -99,7 +100,17 @@ def tracked_state() -> bytes:
 
 def saved_results(name: str, commit: str) -> list[Result]:
     path = RESULTS / commit / f"{name}.jsonl"
-    return [Result(**json.loads(line)) for line in path.read_text().splitlines()] if commit and path.exists() else []
+    lines = path.read_text().splitlines() if commit and path.exists() else []
+    return [Result(**json.loads(line) | {"commit": commit}) for line in lines]
+
+
+def tested_commits(commit: str) -> list[str]:
+    """Return ``commit`` and its ancestors, newest first, if they have saved results."""
+    return [each for each in git("rev-list", commit).decode().split() if (RESULTS / each).exists()] if commit else []
+
+
+def newest_results(name: str, commits: list[str]) -> list[Result]:
+    return next(filter(None, (saved_results(name, each) for each in commits)), [])
 
 
 def save_result(name: str, commit: str, result: Result) -> None:
@@ -133,13 +144,16 @@ def run_stage(name: str, seed: int) -> Result:
 
 def print_table(results: dict[str, list[Result]], commit: str) -> None:
     """Print a row for each run of each stage, from the oldest to the newest."""
-    print(f"\nRelease check of {commit or 'uncommitted files'}\n\n{'Stage':<20}{'Result':<8}{'Time':>7}  Details")
+    print(f"\nRelease check of {commit or 'uncommitted files'}\n")
+    print(f"{'Stage':<20}{'Result':<8}{'Commit':<8}{'Time':>7}  Details")
     rows = [(name, result) for name, runs in results.items() for result in runs or [Result()]]
     for name, result in rows:
         duration = "" if result.outcome == NOT_RUN else f"{result.seconds // 60}:{result.seconds % 60:02}"
-        print(f"{name:<20}{result.outcome:<8}{duration:>7}  {result.details}".rstrip())
+        print(f"{name:<20}{result.outcome:<8}{result.commit[:8]:<8}{duration:>7}  {result.details}".rstrip())
     outcomes = [result.outcome for _, result in rows]
     print("\n" + ", ".join(f"{outcomes.count(outcome)} {outcome}" for outcome in (PASSED, FAILED, NOT_RUN)))
+    if outdated := {name for name, result in rows if result.commit not in ("", commit)}:
+        print(f"Stages from earlier commits: {len(outdated)}. Repeat those that the later changes affect.")
 
 
 def main() -> int:
@@ -160,12 +174,14 @@ def main() -> int:
     # An untracked file could make a stage pass, but it must not hide a failure.
     saved_under = {PASSED: commit, FAILED: clean_commit("--untracked-files=no")}
     RESULTS.mkdir(parents=True, exist_ok=True)
-    earlier = {name: saved_results(name, commit) for name in STAGES}
+    commits = tested_commits(commit)
+    earlier = {name: newest_results(name, [commit] if name in selected else commits) for name in STAGES}
     results, source = dict.fromkeys(selected, Result()), tracked_state()
     try:
         for name in results:
             results[name] = run_stage(name, options.seed)
             if tested := saved_under.get(results[name].outcome):
+                results[name] = replace(results[name], commit=tested)
                 save_result(name, tested, results[name])
             if tracked_state() != source:
                 break  # The remaining stages would test other code than the table names.

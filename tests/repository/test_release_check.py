@@ -1,4 +1,4 @@
-"""`make release-check` reports a stage as passed only if the stage ran successfully on the current commit."""
+"""`make release-check` reports a stage as passed only if the stage ran successfully, and names its commit."""
 
 import re
 import shutil
@@ -33,6 +33,7 @@ def check(tmp_path):
     def run(*arguments, **variables):
         command = [sys.executable, ROOT / "tools/release_check.py", *arguments]
         done = subprocess.run(command, cwd=tmp_path, env={"PATH": path} | variables, capture_output=True, text=True)
+        run.output = done.stdout
         found = re.findall(r"^([a-z][a-z0-9-]*) +(passed|failed|not run)", done.stdout, re.MULTILINE)
         rows = {name: ", ".join(outcome for each, outcome in found if each == name) for name, _ in found}
         assert list(rows) == list(STAGES), done.stdout + done.stderr
@@ -54,12 +55,25 @@ def test_interrupted_check_reports_the_remaining_stages_as_not_run(check):
     assert check("duel", "soak", "mixed") == (130, {"duel": "passed"})
 
 
-@pytest.mark.parametrize("change", [commit, lambda directory: (directory / "new.py").touch()], ids=["commit", "file"])
-def test_earlier_results_are_shown_only_until_the_source_changes(check, tmp_path, change):
+def test_earlier_results_are_hidden_while_files_are_uncommitted(check, tmp_path):
     check("duel")
     assert check("mixed") == (0, {"duel": "passed", "mixed": "passed"})
-    change(tmp_path)
+    (tmp_path / "new.py").touch()
     assert check("fuzz") == (0, {"fuzz": "passed"})
+
+
+def test_each_stage_shows_the_newest_commit_of_the_branch_that_it_has_tested(check, tmp_path):
+    def git(*arguments):
+        return subprocess.check_output(["git", *arguments], cwd=tmp_path, text=True)
+
+    check("--seed=13", "duel", "mixed")
+    commit(tmp_path)
+    assert check("duel") == (0, {"duel": "passed", "mixed": "passed"})
+    commits = re.findall(r"^(?:duel|mixed) +passed +(\w+)", check.output, re.MULTILINE)
+    assert commits == [each[:8] for each in git("rev-list", "HEAD").split()]
+    assert "Stages from earlier commits: 1." in check.output
+    git("reset", "--hard", "HEAD~")
+    assert check("fuzz") == (0, {"duel": "failed", "mixed": "passed", "fuzz": "passed"})
 
 
 def test_failed_seed_keeps_its_row_and_its_log_after_another_seed_passes(check, tmp_path):
