@@ -19,12 +19,12 @@ POLL_SECONDS = 2.0
 REMEDY = (
     "No data was discarded. Stop this member, and save its data with 'pyetcd snapshot save FILE --data-dir DIR'. Then "
     "replace the member, or pass --force-new-cluster to make its data the only copy. See 'Check a cluster that was "
-    "migrated from etcd' in the upgrade guide"
+    "migrated from etcd' in the upgrade notes"
 )
 POSSIBLE_DISPUTE = (
     "a peer lists learners of this member as voters. That is harmless if this member is lagging, or after 'etcdctl "
     "member update' for an etcd learner. Otherwise, see 'Check a cluster that was migrated from etcd' in the upgrade "
-    "guide"
+    "notes"
 )
 
 

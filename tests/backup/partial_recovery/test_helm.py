@@ -46,7 +46,7 @@ def test_uninstalled_release_can_be_upgraded_after_following_the_guide(tmp_path,
     (tmp_path / "chart/templates/all.yaml").write_text(TEMPLATE)
     flags = [write_encryption_config(tmp_path / "encryption.json")] if is_encrypted else []
     history, recover = blocks("guides/backup/kubernetes.md", "sh", "Recover a Helm release")
-    recover = recover.replace("admin.conf", " ".join(["admin.conf", *flags]))
+    recover = recover.replace("etcd-backup", " ".join(["etcd-backup", *flags]))
 
     def run(script):
         environment = {"PATH": f"{programs}:{PATH}", "HOME": str(tmp_path), "KUBECONFIG": "admin.conf"}
@@ -65,19 +65,23 @@ def test_uninstalled_release_can_be_upgraded_after_following_the_guide(tmp_path,
         KubeAPIServer(etcd.url, [str(from_conda("kube-apiserver"))], flags=flags) as server,
     ):
         (tmp_path / "admin.conf").symlink_to(server.kubeconfig)
-        run("for key in a b; do helm upgrade --install web chart -n shop --create-namespace --set key=$key; done")
+        for key in "xab":  # The third revision deletes the record of the first.
+            run(f"helm upgrade --install web chart -n shop --create-namespace --history-max 2 --set key={key}")
+        before = Client(etcd.endpoint).revision()
         password = data("secret/password")
         run("helm uninstall web -n shop")
         archiver.wait_for(Client(etcd.endpoint).revision())
 
-        revision = min(map(int, re.findall(r"before: --revision (\d+)", run(history))))
+        lines = re.findall(r" revision (\d+) .*before: --revision (\d+)", run(history))
+        assert len(lines) == 3
+        revision = min(int(suggested) for deleted, suggested in lines if int(deleted) > before)
         output = run(f"REVISION={revision}\n{recover}")
         advised = re.findall(r"Helm was uninstalling the release web .* use --revision (\d+)", output)
         assert len(advised) == is_encrypted
         if advised:
-            output = run(f"REVISION={advised[0]}\n{recover.replace('admin.conf', 'admin.conf --overwrite')}")
+            output = run(f"REVISION={advised[0]}\n{recover.replace('etcd-backup', 'etcd-backup --overwrite')}")
         assert "STATUS: deployed" in output
 
-        assert "REVISION: 3" in run("helm upgrade web chart -n shop --set key=c")
+        assert "REVISION: 4" in run("helm upgrade web chart -n shop --set key=c")
         assert (data("secret/password"), data("configmap/settings")) == (password, {"c": "on"})
         assert "web" in kubectl(server.kubeconfig, "get clusterrole web")

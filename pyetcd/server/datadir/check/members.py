@@ -13,7 +13,7 @@ from pyetcd.server.datadir.raft_members import format_ids, read_membership, stor
 from pyetcd.state.mvcc.backend import Backend, Bucket
 from pyetcd.storage.wal_reader import CorruptWal
 
-_GUIDE = "See 'Check a cluster that was migrated from etcd' in the upgrade guide"
+_GUIDE = "See 'Check a cluster that was migrated from etcd' in the upgrade notes"
 
 
 def check_voters(data_dir: str, wal_dir: str, member: str, wal: str, backend: Backend, part: Part) -> None:
