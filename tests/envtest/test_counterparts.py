@@ -120,3 +120,21 @@ def test_delayed_deletion_is_no_finding_if_another_test_has_as_many_objects(sear
 
 def test_summary_names_only_the_first_stale_creations(search):
     assert "and 2 more\n" in search(suite(*[1] * 12), suite(*[2] * 12), endings=FAILS).output
+
+
+def test_delayed_deletion_is_no_finding_if_shuffled_tests_have_random_prefixes(search):
+    def replaces(server, is_late):
+        name, first = f"r{next(_numbers)}", server.count + 1
+        server.create(1 + is_late, f"{name}-", uid=name, name=name)
+        server.send("DELETE", f"{PODS}/{name}-{first}")
+        server.create(1 - is_late, f"{name}-", uid=name, name=name)
+
+    def baseline(server):
+        replaces(server, False)
+        suite(1, 3, naming="random prefix")(server)
+
+    def lagged(server):
+        suite(1, 3, naming="random prefix")(server)
+        replaces(server, True)
+
+    assert search(baseline, lagged).status == 0

@@ -50,7 +50,7 @@ _SCHEMA = f"""
     CREATE TABLE peaks (resource, owner_kind, prefix, peak, size);
     CREATE INDEX peaks_by_prefix ON peaks (resource, owner_kind, prefix, peak, size);
     CREATE INDEX sizes_by_prefix ON peaks (resource, owner_kind, prefix, size);
-    CREATE INDEX peaks_by_kind ON peaks (resource, owner_kind, peak);
+    CREATE INDEX peaks_by_kind ON peaks (resource, owner_kind, peak, size);
 """
 
 
@@ -91,10 +91,12 @@ class RunHistory:
         return int(known or self._database.execute(query, kind).fetchone()[0] or 0)  # A prefix can be random.
 
     def has_similar(self, family: Family, peak: int, size: int) -> bool:
-        """Return whether this run has a family with this peak and size, and the prefix of another run's family."""
-        query = "SELECT 1 FROM peaks WHERE resource = ? AND owner_kind = ? AND prefix = ? AND peak = ? AND size = ?"
-        values = family.resource, family.owner_kind, family.prefix, peak, size
-        return bool(self._database.execute(query, values).fetchone())
+        """Return whether this run has a family with this peak and size that resembles one of another run."""
+        query = "SELECT 1 FROM peaks WHERE resource = ? AND owner_kind = ?"
+        values = [family.resource, family.owner_kind]
+        if self._database.execute(f"{query} AND prefix = ?", (*values, family.prefix)).fetchone():  # It can be random.
+            query, values = f"{query} AND prefix = ?", [*values, family.prefix]
+        return bool(self._database.execute(f"{query} AND peak = ? AND size = ?", (*values, peak, size)).fetchone())
 
     def always_has_size(self, family: Family, size: int) -> bool:
         """Return whether this run has families with the prefix of another run's family, and all have ``size``."""
