@@ -25,6 +25,7 @@ BUDGET_BYTES: Final = 16 << 20
 BLOCKED_BYTES: Final = 8 << 20
 """The unsent bytes in the transports of all blocked streams above which history scans send small responses."""
 RESPONSE_OVERHEAD: Final = 48  # the memory of a bytes object and its list item
+_FRAGMENT_OVERHEAD: Final = 512  # the memory of a Held object with one fragment, without the pieces
 _RECENT_JOINS: Final = 4
 
 
@@ -70,7 +71,8 @@ class Backlog:
             size = ends[stop - 1] - offset + RESPONSE_OVERHEAD * (stop - start)
             last.bodies += bodies[start:stop]
             last.size += size
-            self._grow(size)
+            self.size += size
+            self._budget.held_bytes += size
             start, offset = stop, ends[stop - 1]
 
     def add_large(
@@ -80,16 +82,19 @@ class Backlog:
         item.watch_id, item.revision, item.fragments, item.reader = watch_id, revision, fragments, reader
         item.size = sum([size for size, _ in fragments])
         self.items.append(item)
-        self._grow(item.size)
+        self.size += item.size
+        self._budget.count(item, 1)
 
     def pop(self) -> Held:
         item = self.items.pop(0)
-        self._grow(-item.size)
+        self.size -= item.size
+        self._budget.count(item, -1)
         return item
 
     def clear(self) -> None:
-        self.items = []
-        self._grow(-self.size)
+        for item in self.items:
+            self._budget.count(item, -1)
+        self.items, self.size = [], 0
 
     def discard_events(self) -> tuple[dict[int, int], list[bytes]]:
         """Empty the backlog. Return the first discarded revision by watch ID, and the responses that must remain.
@@ -119,30 +124,50 @@ class Backlog:
         self.clear()
         return dict(first.values()), kept
 
-    def _grow(self, size: int) -> None:
-        self.size += size
-        self._budget.held_bytes += size
-
 
 class SendBudget:
     """Limits the memory of the unsent watch responses of a member.
 
     Attributes:
-        held_bytes: The size of all backlogs. Bytes that several streams share count once for each stream.
+        held_bytes: The size of all backlogs. A piece that several large responses share counts once.
         blocked_bytes: The unsent bytes in the transports of the blocked streams.
         waiting: Maps each nonempty backlog to the function that discards it, in the order of the clients' last reads.
     """
 
-    __slots__ = ("_joins", "blocked_bytes", "held_bytes", "waiting")
+    __slots__ = ("_joins", "_users", "blocked_bytes", "held_bytes", "waiting")
 
     def __init__(self) -> None:
         self.held_bytes = self.blocked_bytes = 0
         self.waiting: dict[Backlog, Callable[[], None]] = {}
         self._joins: deque[tuple[Sequence[bytes], bytes]] = deque(maxlen=_RECENT_JOINS)
+        self._users: dict[int, int] = {}  # the number of held responses with each piece, by the piece's id()
 
     @property
     def is_short(self) -> bool:
         return self.blocked_bytes > BLOCKED_BYTES
+
+    def count(self, item: Held, step: int) -> None:
+        """Add an item to ``held_bytes`` if ``step`` is 1, or remove it if ``step`` is -1."""
+        if item.bodies or item.reader is not None:  # A reader keeps values that are not among the pieces.
+            self.held_bytes += step * item.size
+            return
+        for _, pieces in item.fragments:
+            self.held_bytes += step * _FRAGMENT_OVERHEAD
+            for piece in pieces:
+                before = self._users.pop(id(piece), 0)
+                if after := before + step:
+                    self._users[id(piece)] = after
+                if not before or not after:
+                    self.held_bytes += step * len(piece)
+
+    def check(self) -> None:
+        """Assert that ``held_bytes`` matches the waiting backlogs. Tests use this method."""
+        recounted = SendBudget()
+        for backlog in self.waiting:
+            assert backlog.size == sum(item.size for item in backlog.items)
+            for item in backlog.items:
+                recounted.count(item, 1)
+        assert self.held_bytes == recounted.held_bytes and self._users == recounted._users
 
     def enforce(self) -> None:
         """Discard backlogs until the rest fit. This can pause any watcher, so the caller must not iterate over them."""

@@ -275,4 +275,4 @@ class WatchHub(WatchRegistry):
         self.catch_up.check()
         assert all(watcher.state is WatcherState.SYNCED for watcher in self.synced)
         assert len(self.synced) <= self.watcher_count
-        assert self.budget.held_bytes == sum(backlog.size for backlog in self.budget.waiting)
+        self.budget.check()

@@ -232,3 +232,18 @@ def test_streams_receive_every_event_once_and_in_order_while_backlogs_are_discar
         client.check()
         assert not any(client.expected(id, world.store.revision) for id in client.active)
     assert world.hub.budget.held_bytes == world.hub.budget.blocked_bytes == 0
+
+
+def test_event_that_many_watchers_share_counts_once_so_that_a_compaction_cancels_none():
+    world = World()
+    streams = open_streams(world, 30)
+    for stream in streams:
+        for _ in range(9):
+            stream.create(b"k", b"")
+    world.put(value=bytes(100_000))
+    world.put(value=b"small")
+    assert world.hub.budget.held_bytes < 1 << 20
+    world.compact(3)
+    for stream in streams:
+        assert read_all(world, stream) == [2] * 10 + [3] * 10
+    assert world.hub.budget.held_bytes == 0
