@@ -2,7 +2,10 @@
 
 import json
 import signal
+import subprocess
+import sys
 import threading
+from concurrent.futures import Future
 from xml.etree import ElementTree
 
 import grpc
@@ -14,6 +17,7 @@ from pyetcd.conformance.targets.cleanup import list_leases
 from pyetcd.conformance.wire.client import connect
 from pyetcd.conformance.wire.probe_endpoint import call_rpc
 
+from pyetcd.launch.etcd_process import PYETCD
 from pyetcd.testing import Etcd
 from tests.conformance.planted.bugs import GRANT, RANGE, TXN, returns
 from tests.conformance.server_commands import pyetcd_command
@@ -29,7 +33,7 @@ def run(tmp_path, capsys, monkeypatch):
     monkeypatch.chdir(tmp_path)
     previous = signal.signal(signal.SIGINT, signal.default_int_handler)
 
-    def run(*options):
+    def run(*options, main=main):
         files = [f"--{kind}={kind}" for kind in ("json", "junit", "html")]
         status = main(["run", "--kubernetes", *(f"--only={each}" for each in (FIRST, SECOND, LAST)), *files, *options])
         report, output = json.loads((tmp_path / "json").read_text()), capsys.readouterr().err
@@ -101,12 +105,19 @@ def test_change_that_only_the_final_check_finds_stops_the_run_after_all_cases(ru
 
 
 def test_interrupt_keeps_the_finished_cases_and_names_the_running_one(run):
+    process = Future()
+
+    def in_own_process(arguments):  # An interruption inside grpcio can leave a thread that never ends.
+        process.set_result(subprocess.Popen([*PYETCD, "conformance", *arguments], stderr=subprocess.PIPE, text=True))
+        sys.stderr.write(process.result().communicate()[1])
+        return process.result().returncode
+
     def interrupt(_):
-        signal.pthread_kill(threading.main_thread().ident, signal.SIGINT)
+        process.result().send_signal(signal.SIGINT)
 
     bugs = [WRONG_VALUES, Bug(TXN, lambda each: each.compare[0].key.endswith(b"events/a") and interrupt(each))]
     with Etcd() as etcd, tampering_proxy(etcd.endpoint, bugs=bugs) as url:
-        report, cases, _ = run(f"--endpoint={url}")
+        report, cases, _ = run(f"--endpoint={url}", main=in_own_process)
     assert report["stopped"] == {"case": SECOND, "reason": "the command was interrupted"}
     assert cases[FIRST]["differences"]
 
