@@ -93,12 +93,11 @@ class Link:
         """Recognize a cluster about which the saved keys say too little."""
         if side is self.standby:
             return has_only_sent_writes(self.state_file, cluster)
-        if side is self.target and self._has_lost_lock(cluster):
-            return False
         origin = self._origin
         with suppress(sqlite3.ProgrammingError):  # A switch has just closed the backlog.
-            return origin.has_sent_backlog(cluster) if origin is not None and origin.cluster is side.client else None
-        return None
+            if origin is not None and origin.cluster is side.client and origin.has_sent_backlog(cluster):
+                return True
+        return False if side is self.target and self._has_lost_lock(cluster) else None
 
     def _has_lost_lock(self, target: ClusterClient) -> bool:
         """Recognize a primary that was restored from the seed again, and has compacted the history that shows it.

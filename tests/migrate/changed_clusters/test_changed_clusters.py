@@ -191,14 +191,17 @@ def test_primary_that_was_restored_from_the_seed_is_recognized_after_it_has_caug
         assert scene.keys(scene.source) == scene.expected
 
 
-def test_primary_whose_client_has_deleted_the_migration_lock_is_followed_after_a_compaction(tmp_path):
+@pytest.mark.parametrize("is_replicated", [True, False])
+def test_primary_whose_client_has_deleted_the_migration_lock_is_followed_after_a_compaction(is_replicated, tmp_path):
     with Scene("move", tmp_path) as scene:
         scene.start_source()
         scene.reach("reversing")
-        scene.client(scene.target).delete(b"pyetcd/", b"pyetcd0")
+        if is_replicated:
+            scene.client(scene.target).delete(b"pyetcd/", b"pyetcd0")
         scene.put(b"/replicated")
         scene.wait_for_replication()
         scene.stop()
+        scene.client(scene.target).delete(b"pyetcd/", b"pyetcd0")
         for number in range(5):
             scene.put(b"/new/%d" % number)
         scene.client(scene.target).compact(scene.client(scene.target).revision())
