@@ -71,13 +71,15 @@ class AccessSettings:
         except BadCertificate as problem:
             raise ClusterError(str(problem)) from None
 
-    def tls_context(self) -> ssl.SSLContext:
+    def tls_context(self, *, for_grpc: bool = False) -> ssl.SSLContext:
         """Return a TLS context with the latest usable contents of the TLS files.
+
+        gRPC connections get their own context, because they make it offer HTTP/2, which ``http_get`` cannot speak.
 
         If the files have never been usable, raises ClusterError for their contents, or OSError if one cannot be read.
         """
         try:
-            return _tls_contexts(self.ca, self.certificate, self.key).current()
+            return _tls_contexts(for_grpc, self.ca, self.certificate, self.key).current()
         except BadCertificate as problem:
             raise ClusterError(str(problem)) from None
 
@@ -102,7 +104,7 @@ class AccessSettings:
 
 
 @lru_cache
-def _tls_contexts(*files: str) -> ReloadingFiles[ssl.SSLContext]:
+def _tls_contexts(_for_grpc: bool, *files: str) -> ReloadingFiles[ssl.SSLContext]:
     return ReloadingFiles(files, partial(https_context, *files))
 
 

@@ -176,7 +176,8 @@ def test_move_rehearsal_keeps_the_targets_write_after_the_rollback_and_the_compl
     source += 'until grep -qs "ready to serve" old.log; do sleep 0.1; done\n'
     script = WITH_PROXY + source + ADDRESSES + PROXY + FIRST_PUT + start_move(MEMBER.replace(".sh", ".sh pyetcd"))
     script += CUTOVER + SECOND_PUT + ROLLBACK + GET + CUTOVER + COMPLETE + BACK_UP + GET
-    assert run_on_free_ports(with_target_ports(script), tmp_path).count("greeting\nmoved\n") == 2
+    output = run_on_free_ports("exec 2>&1\n" + with_target_ports(script), tmp_path)
+    assert output.count("greeting\nmoved\n") == 2 and "do not serve etcd's request metrics" not in output
 
 
 @pytest.mark.all

@@ -12,8 +12,9 @@ from pyetcd.grpc_client.endpoints import Endpoint
 from pyetcd.grpc_client.reloading_channels import STANDBY_INTERVAL_SECONDS, ReloadingChannel, State
 from pyetcd.grpc_client.reloading_files import ReloadingFiles
 from pyetcd.launch.certificates import Authority
-from pyetcd.remote_cluster.client import error_message
+from pyetcd.remote_cluster.client import TXN, ClusterClient, error_message
 from pyetcd.remote_cluster.connection_settings import AccessSettings
+from pyetcd.testing import Etcd
 
 
 class FakeChannel:
@@ -98,6 +99,15 @@ def test_tools_keep_their_tls_context_while_a_file_is_half_written(tmp_path):
     assert access.tls_context() is first
     authority.issue("app")
     assert access.tls_context() is not first
+
+
+def test_tools_can_read_metrics_over_tls_after_they_have_opened_a_grpc_connection():
+    with (
+        Etcd(tls=True) as etcd,
+        closing(ClusterClient([etcd.url], AccessSettings(ca=str(etcd.tls_files.ca)))) as client,
+    ):
+        client.pipelined_calls(client.endpoint, TXN).close()
+        assert client.http_get("/metrics")
 
 
 def test_tools_explain_a_rejected_client_certificate():
