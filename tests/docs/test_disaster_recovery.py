@@ -38,7 +38,7 @@ def test_restore_with_a_new_initial_cluster_token_changes_the_member_id_and_the_
     require_tool("etcdctl")
     run_on_free_ports(START_WITH_KEY + commands(PAGE, "Save a snapshot"), tmp_path)
     _, calculate_bump, restore, *_ = blocks(PAGE, "sh", "Restore a snapshot")
-    (members,) = re.findall(r"`(a=http\S+)`", section(PAGE, "Restore a snapshot"))
+    (members,) = re.findall(r" (a=http\S+)", section(PAGE, "Restore a snapshot"))
     restore = restore.replace("default=http://localhost:2380", members).replace("--name default", "--name a")
     restore = calculate_bump + restore.replace("localhost", "10.0.0.1")
     started = int(time.time()) * 10_000
