@@ -6,6 +6,7 @@ from unittest.mock import patch
 
 from pyetcd.api.rpc.errors import status
 from pyetcd.api.rpc.wait_for_auth_token import wait_for_token
+from pyetcd.client.core.rpc_methods import AUTHENTICATE
 from pyetcd.errors import NoLeader
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.server.peers.no_leader_timeout import MAX_LEADERLESS_ELECTIONS
@@ -74,6 +75,12 @@ class Endpoint:
     def login_backlog(self):
         """The seconds until all queued logins are done."""
         return max(0.0, self._logins_end_at - self.node.clock.time)
+
+    @property
+    def abandoned_login_seconds(self):
+        """The part of the backlog for which no client waits any longer. It delays the logins that are still needed."""
+        awaited = sum(stream.path == AUTHENTICATE.path for each in self.connections for stream in each.streams)
+        return max(0.0, self.login_backlog - awaited * self.login_seconds)
 
     def handler(self, path):
         """Return the method at ``path``, and the function that starts a call, with the checks of the real router."""

@@ -257,6 +257,7 @@ class World:
 
     async def _check_recovery(self, extra_seconds=0.0):
         seconds = RECOVERY_SECONDS + CLIENTS * self._login_seconds + extra_seconds
+        abandoned = max(each.abandoned_login_seconds for each in self.cluster.endpoints)
         await asyncio.sleep(seconds - HANDOVER_SECONDS)
         self._check_members()
         logins = [sum(each.logins for each in client._transport.connections.values()) for client in self._clients]
@@ -265,7 +266,7 @@ class World:
         marker = b"%d" % next(self._markers)
         request = rpc.PutRequest(key=(programs.PREFIX + programs.MARKER).encode(), value=marker)
         await self.cluster.ask(b"KV/Put", request, rpc.PutResponse)
-        deadline = self._clock.time + HANDOVER_SECONDS
+        seconds, deadline = seconds + abandoned, self._clock.time + HANDOVER_SECONDS + abandoned
         while problems := {each.problem(marker) for each in self._checked} - {""}:
             if self._clock.time > deadline:
                 raise Violation(f"{seconds:.1f} s after the cluster became healthy, {', and '.join(sorted(problems))}")
