@@ -156,14 +156,20 @@ class FaultSteps:
         self.env.protect("the bystander cluster", lambda: capture_contents(root))
 
     def mistype_source(self) -> None:
-        """Restart with the bystander in --from, which must fail."""
+        """Restart with the bystander in --from. A standby must exit, and a primary must warn and keep serving."""
         self.migration.kill()
         urls = self.env.source.urls.split(",")
         for n in self.random.choice(((0,), (2,), (0, 1, 2))):
             urls[n] = f"http://{self._bystander}"
         self.migration.source = ",".join(urls)
         self.migration.launch()
-        if (status := self.migration.await_exit()) != 1:
+        if self.env.primary == "new":
+            eventually("the primary to accept writes", self.app.put_marker)
+            if "does not belong to the cluster" not in self.migration.log_text(self.migration.log_start):
+                raise Stuck("the primary started without a warning, although --from named another cluster")
+            self.env.write_for(1.0)
+            self.migration.kill()
+        elif (status := self.migration.await_exit()) != 1:
             raise Stuck(f"the migration exited with {status} instead of 1, although --from named another cluster")
         self.migration.source = self.env.source.urls
         self._resume()
