@@ -15,8 +15,11 @@ from tests.simulation.python_client.transport import PING_SECONDS, PING_TIMEOUT
 
 MAX_LOSS_SECONDS = 30.0
 DRAIN_SECONDS = 7.0  # After SIGTERM, etcd refuses new calls, and waits this long for the open watches.
-MAX_BACKLOG_SECONDS = 240
-"""The longest time for which the logins that connection resets have queued may keep a member busy."""
+MAX_BACKLOG_SECONDS = 600
+"""The longest time for which the logins that connection resets have queued may keep a member busy.
+
+A client that follows its retry rules can need about 500 s if each login takes 2 s and resets continue for 30 s.
+"""
 METHODS = (AUTHENTICATE, DELETE, GRANT, KEEP_ALIVE, PUT, RANGE, REVOKE, TXN, WATCH)
 
 
