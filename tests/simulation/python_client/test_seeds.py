@@ -50,3 +50,8 @@ def test_programs_recover_after_connection_resets_have_queued_many_slow_logins(m
 
 def test_seed_reproduces_its_run_exactly():
     assert run_seed(2, 1) == run_seed(2, 1)
+
+
+@LONG
+def test_simultaneous_logins_at_two_members_after_a_pause_are_accepted():
+    assert "the auth tokens expire" in "".join(run_seed(100468, 3))

@@ -48,7 +48,15 @@ class SimulatedTransport(AsyncTransport):
     def open_duplex(self, target, path):
         if self._closed:
             raise client_closed_error()
-        return Stream(self.connections[target.endpoint], target, path)
+        return Stream(self.connections[target.endpoint], target, path, self._counts_as_login(target.endpoint, path))
+
+    def _counts_as_login(self, endpoint, path):
+        """Requests share a login only at the same member, so simultaneous logins at several members count as one."""
+        if path != AUTHENTICATE.path:
+            return False
+        if any(stream.path == path for stream in self.connections[endpoint].streams):
+            return True
+        return not any(stream.counts_as_login for each in self.connections.values() for stream in each.streams)
 
 
 class Connection:
@@ -122,8 +130,9 @@ class Connection:
 class Stream:
     """The client's side of one call. Its messages stay in order, but can overtake those of other calls."""
 
-    def __init__(self, connection, target, path):
+    def __init__(self, connection, target, path, counts_as_login):
         self._connection, self._target, self.path = connection, target, path
+        self.counts_as_login = counts_as_login
         self.received_at = self._arrives_at = 0.0
         self._node = connection.endpoint.node
         self._inbox, self._unsent = asyncio.Queue(), []
@@ -154,7 +163,7 @@ class Stream:
             return None
         delay = 0.0
         if self.path == AUTHENTICATE.path:
-            self._connection.logins += 1
+            self._connection.logins += self.counts_as_login
             delay = self._connection.endpoint.login_delay()
         self._to_server(partial(self._arrive, request), delay)
 
@@ -192,7 +201,7 @@ class Stream:
             self._connection.failures[self._request] = self._node.clock.time, self._repeats
         if self._loop is not None:
             self._connection.streams.remove(self)
-            if self.path == AUTHENTICATE.path and failure.code == UNAVAILABLE:
+            if self.counts_as_login and failure.code == UNAVAILABLE:
                 self._connection.logins -= 1
             self._to_server(lambda: self.call.open and self.call.reset())
 
