@@ -124,8 +124,20 @@ def find_marked(marks: set[str]) -> set[Process]:
     return found
 
 
+def wait_for_owner(owner: set[Process]) -> None:
+    """Wait until the owner has exited completely. Its pipe closes earlier, and also closes if it calls exec.
+
+    If a process is paused when the owner's exit orphans its process group, the kernel sends SIGHUP. That would end a
+    wrapper before its descendants are known.
+    """
+    deadline = time.monotonic() + GRACE_SECONDS
+    while any(each in running(each[0]) for each in owner) and time.monotonic() < deadline:
+        time.sleep(0.005)
+
+
 def main() -> None:
     signal.signal(signal.SIGTERM, signal.SIG_IGN)  # A service manager sends SIGTERM to every process.
+    owner = set(running(os.getppid()))
     if os.fork():  # The owner must not be left with a child that it cannot wait for.
         os._exit(0)
     processes, directories, starting = set[Process](), set[str](), set[str]()
@@ -136,6 +148,7 @@ def main() -> None:
         starting ^= {mark} if mark else set()  # A mark is sent before and after the start.
         if directory:
             directories.add(directory)
+    wait_for_owner(owner)
     end(processes)
     end(find_marked(starting))
     for directory in directories:

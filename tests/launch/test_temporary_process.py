@@ -4,6 +4,7 @@ import os
 import subprocess
 import sys
 from pathlib import Path
+from unittest.mock import patch
 
 import psutil
 import pytest
@@ -75,6 +76,21 @@ def test_process_ends_if_its_parent_is_killed_before_it_has_reported_the_id(tmp_
     parent = subprocess.run([sys.executable, "-c", KILLED_DURING_THE_START, directory], stdout=subprocess.PIPE)
     wrapper, server = map(int, parent.stdout.split())
     eventually(lambda: not watchdog.running(wrapper) and not watchdog.running(server) and not directory.exists())
+
+
+@pytest.mark.parametrize(("grace", "listings_left"), [(float("inf"), 0), (0, 2)], ids=["exit", "exec"])
+def test_closed_pipe_ends_processes_only_after_the_parent_is_gone_or_the_grace_period(grace, listings_left):
+    listings, left_at_the_end = [{(os.getppid(), "start"): 1}] * 4, []
+    with (
+        patch.object(watchdog, "GRACE_SECONDS", grace),
+        patch.object(watchdog, "running", lambda pid: listings.pop() if listings else {}),
+        patch.object(watchdog, "end", lambda processes: left_at_the_end.append(len(listings))),
+        patch("signal.signal"),
+        patch("os.fork", return_value=0),
+        patch("sys.stdin", []),
+    ):
+        watchdog.main()
+    assert left_at_the_end[0] == listings_left
 
 
 def test_watchdog_ignores_a_later_process_with_the_same_id():
