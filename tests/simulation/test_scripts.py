@@ -6,7 +6,9 @@ from pathlib import Path
 
 import pytest
 
+from pyetcd.member.applier import Applier
 from tests.datadriven import parse
+from tests.simulation.clock import Violation
 from tests.simulation.members import Members
 from tests.simulation.script import run_script, run_step
 from tests.upstream_tools import require_raft_extension
@@ -135,6 +137,28 @@ def test_renewal_at_a_new_leader_does_not_shorten_a_later_renewal_at_the_previou
     failover = "target leader; isolate target; depose target; wait 0.02"
     renewals = "keep 5 on=leader; wait 0.03; keep 5 on=target; wait 0.2"
     run_script(f"members 3; grant 5 2 on=leader; wait 0.15; {failover}; {renewals}", tmp_path / "world")
+
+
+def renew_while_leader_lags_behind_revocation(directory: Path, member: str) -> None:
+    require_raft_extension()
+    world = Members(directory, 1, 3)
+    for line in ["grant 5 60 on=leader", "wait 0.2", "slow-apply 1 on=leader", "send 5 put on=leader"]:
+        run_step(world, parse(line, 0))
+    world.history.leases.leader_may_lag = False  # slow-apply has suspended the rule under test.
+    for line in f"revoke 5 on=leader together; wait 1.5; keep 5 on={member}; wait 0.2".split("; "):
+        run_step(world, parse(line, 0))
+    world.finish()
+
+
+@pytest.mark.parametrize("member", ["leader", "follower"])
+def test_renewal_is_no_violation_while_the_leader_lags_behind_a_revocation(member, tmp_path):
+    renew_while_leader_lags_behind_revocation(tmp_path, member)
+
+
+def test_simulation_detects_a_forwarded_renewal_that_overtakes_a_revocation(tmp_path, monkeypatch):
+    monkeypatch.setattr(Applier, "has_waiting_revoke", lambda applier, lease: False)
+    with pytest.raises(Violation, match="after it was revoked"):
+        renew_while_leader_lags_behind_revocation(tmp_path, "follower")
 
 
 @pytest.mark.parametrize("member", ["leader", "follower"])
