@@ -193,6 +193,10 @@ class ClusterEngine:
 
     def tick(self) -> None:
         """Start an election if the election timeout has passed, and retry unanswered ReadIndex requests."""
+        if self.term != self._timeout_term:
+            # Each new term restarts the timer. With a fixed long timeout, this member could always come after a member
+            # that campaigns in vain.
+            self._randomize_timeout()
         if self._core.tick(self._timeout):
             self._randomize_timeout()
             self._early_election = EarlyElection()
@@ -361,6 +365,7 @@ class ClusterEngine:
 
     def _randomize_timeout(self) -> None:
         self._timeout = self._election_ticks + self._chance(self._election_ticks)
+        self._timeout_term = self.term
 
 
 def _advance_hard_state(state: HardState, applied: int, applied_term: int) -> HardState:

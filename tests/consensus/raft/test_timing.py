@@ -29,6 +29,20 @@ def test_follower_considers_a_silent_leader_lost_after_one_to_two_election_timeo
     assert ticks_until(lambda: not follower.leader, follower.tick) == ticks
 
 
+@pytest.mark.parametrize("pre_vote", [False, True])
+def test_member_draws_a_new_election_timeout_when_an_outdated_candidate_starts_a_term(pre_vote):
+    draw = 9
+    follower = ClusterEngine(
+        1, HardState(2, 0, 3), [], 3, applied_term=2, members=ConfState((1, 2, 3)), chance=lambda below: draw,
+        pre_vote=pre_vote,
+    )  # fmt: skip
+    for term, draw in [(4, 2), (6, 7), (8, 0)]:
+        follower.step(message(raftpb.MsgVote, term=term, index=1, logTerm=1))
+        assert ticks_until(lambda: follower.role is Role.CANDIDATE, follower.tick) == 10 + draw
+        while ready := follower.ready():
+            follower.persisted(ready)
+
+
 @pytest.mark.parametrize("phase", [0, 5, 9])
 def test_a_leader_without_a_quorum_steps_down_after_one_to_two_election_timeouts(phase: int) -> None:
     cluster = Cluster(3)
