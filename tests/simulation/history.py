@@ -80,7 +80,7 @@ class History:
         As in etcd, such a leader still renews the lease for its own clients. Any large request can cause the lag.
         """
         is_behind = self.applied_index(node) < self._revoked_at.get(lease, 0)
-        return is_behind and node.member.is_leader and node.member.engine.term >= max(self._elected)
+        return is_behind and node.member.lessor.primary and node.member.engine.term == max(self._elected, default=0)
 
     # -- events of nodes --------------------------------------------------------------------------------------------
 
