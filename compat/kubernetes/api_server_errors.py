@@ -15,6 +15,8 @@ UNRELATED_ERRORS = (
     'err="namespaces \\"kube-system\\" not found"',
     # The API server's request to itself times out on a busy machine.
     "net/http: TLS handshake timeout",
+    # The API server fetches its own schema every five seconds, even after a shutdown has closed its port.
+    '/openapi/v3\\": dial tcp',
 )
 """Fragments of messages that appear intermittently, regardless of the store."""
 

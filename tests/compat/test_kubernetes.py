@@ -48,6 +48,18 @@ def test_log_summary_groups_errors_by_source_file_and_message() -> None:
     assert distinct_errors(lines) == {"a.go x", "b.go x", "a.go y"}
 
 
+@pytest.mark.parametrize(
+    ("error", "count"),
+    [
+        (r'Get \"https://[::1]:6443/openapi/v3\": dial tcp [::1]:6443: connect: connection refused', 0),
+        (r'Get \"https://[::1]:6443/openapi/v3\": context deadline exceeded', 1),
+        ("transport: Error while dialing: dial tcp 127.0.0.1:2379: connect: connection refused", 1),
+    ],
+)
+def test_refused_connection_is_ignored_only_if_the_api_server_fetches_its_own_schema(error, count):
+    assert len(distinct_errors([f'{HEADER} a.go:1] "Unhandled Error" err="{error}"'])) == count
+
+
 def test_error_log_reader_returns_each_line_only_once(tmp_path: Path) -> None:
     log = tmp_path / "log"
     log.write_text(f"{HEADER} a.go:1] early\n")
