@@ -51,8 +51,8 @@ def test_log_summary_groups_errors_by_source_file_and_message() -> None:
 @pytest.mark.parametrize(
     ("error", "count"),
     [
-        (r'Get \"https://[::1]:6443/openapi/v3\": dial tcp [::1]:6443: connect: connection refused', 0),
-        (r'Get \"https://[::1]:6443/openapi/v3\": context deadline exceeded', 1),
+        (r"Get \"https://[::1]:6443/openapi/v3\": dial tcp [::1]:6443: connect: connection refused", 0),
+        (r"Get \"https://[::1]:6443/openapi/v3\": context deadline exceeded", 1),
         ("transport: Error while dialing: dial tcp 127.0.0.1:2379: connect: connection refused", 1),
     ],
 )
