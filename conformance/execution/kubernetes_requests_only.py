@@ -74,6 +74,8 @@ def _misrouted_responses(result: StepResult, created: set[int]) -> list[Differen
 
 def is_read(difference: Difference, result: StepResult) -> bool:
     where = difference.path
+    if where.endswith(".version"):  # Only the compactor reads a version, in the response to its transaction.
+        return result.method == "KV.Txn" and COMPACTOR_KEY in result.step.request
     if COMPACTOR_KEY in result.step.request:  # the winning compactor ignores the response to its put
         return not (UNREAD_BY_COMPACTOR.search(where) or (where == "responses" and _succeeded(result)))
     if where.endswith("create_revision") and result.watcher and COMPACTOR_KEY in result.watcher.request:

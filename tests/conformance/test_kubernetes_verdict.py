@@ -17,7 +17,7 @@ from pyetcd.conformance.stress.version_evidence import confirm_version
 from pyetcd.conformance.targets.server_process import ServerProcess
 
 from pyetcd.testing import Etcd
-from tests.conformance.planted.bugs import BUGS
+from tests.conformance.planted.bugs import BUGS, returns
 from tests.conformance.server_commands import kine_command
 from tests.conformance.tampering_proxy import Bug, tampering_proxy
 
@@ -69,6 +69,15 @@ def test_rejected_compactor_fails_on_a_dedicated_cluster_and_only_warns_with_an_
     for options, expected in (((), 1), ((f"--baseline={path}",), 0)):
         status, report, _ = run(bugs, *COMPACTION, *options)
         assert status == expected and report["kubernetes_versions"]["1.37"].startswith("compaction can fail")
+
+
+@pytest.mark.parametrize(
+    ("rpc", "path", "expected"),
+    [("KV.Range", "kvs.version", 0), ("KV.Txn", "responses.response_range.kvs.version", 1)],
+)
+def test_wrong_version_of_the_compactor_key_fails_only_in_the_transaction(rpc, path, expected, run):
+    status, _, _ = run([returns(rpc, path, lambda version: version + 1)], "--dedicated-cluster", "--only=*compactor*")
+    assert status == expected
 
 
 @pytest.mark.all
