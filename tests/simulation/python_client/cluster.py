@@ -21,6 +21,8 @@ USER, PASSWORD = "root", "password"
 TUNING = Tuning(segment_bytes=100_000, checkpoint_entries=200, kept_entries=10_000, compaction_batch=1000)
 TICK_SECONDS = 0.25
 JWT_SECONDS = 300.0
+# As in NoLeaderTimer, a pending write must not get "no leader", which tells the client that it was not applied.
+LEADERLESS_STREAMS = ("/etcdserverpb.Watch/Watch", "/etcdserverpb.Lease/LeaseKeepAlive")
 
 
 class NoHistory:
@@ -97,7 +99,8 @@ class Endpoint:
             connection.check_keepalive()
             if clock.time > self._had_leader_at + MAX_LEADERLESS_ELECTIONS:
                 for stream in connection.streams:
-                    self.node.loop.soon(_fail_without_leader, stream.call)
+                    if stream.path in LEADERLESS_STREAMS:
+                        self.node.loop.soon(_fail_without_leader, stream.call)
 
 
 def _fail_without_leader(call):

@@ -55,3 +55,8 @@ def test_seed_reproduces_its_run_exactly():
 @LONG
 def test_simultaneous_logins_at_two_members_after_a_pause_are_accepted():
     assert "the auth tokens expire" in "".join(run_seed(100468, 3))
+
+
+@LONG
+def test_transaction_that_is_pending_while_its_member_has_no_leader_is_sent_only_once():
+    assert "change_leader" in "".join(run_seed(100222, 3))
