@@ -6,7 +6,7 @@ from unittest.mock import patch
 
 from pyetcd.api.rpc.errors import status
 from pyetcd.api.rpc.wait_for_auth_token import wait_for_token
-from pyetcd.client.core.rpc_methods import AUTHENTICATE
+from pyetcd.client.core.rpc_methods import AUTHENTICATE, KEEP_ALIVE, WATCH
 from pyetcd.errors import NoLeader
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.server.peers.no_leader_timeout import MAX_LEADERLESS_ELECTIONS
@@ -22,7 +22,7 @@ TUNING = Tuning(segment_bytes=100_000, checkpoint_entries=200, kept_entries=10_0
 TICK_SECONDS = 0.25
 JWT_SECONDS = 300.0
 # As in NoLeaderTimer, a pending write must not get "no leader", which tells the client that it was not applied.
-LEADERLESS_STREAMS = ("/etcdserverpb.Watch/Watch", "/etcdserverpb.Lease/LeaseKeepAlive")
+LEADERLESS_STREAMS = (WATCH.path, KEEP_ALIVE.path)
 
 
 class NoHistory:
