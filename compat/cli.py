@@ -14,6 +14,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from pyetcd.command_line.parser import CommandParser
+from pyetcd.command_line.termination import keep_interrupts
 from pyetcd.errors import sentence
 from pyetcd.launch.proxies import exceptions
 from pyetcd.launch.python_subprocess import python_module
@@ -204,4 +205,5 @@ def _write(path: str, text: str) -> None:
 
 
 if __name__ == "__main__":
-    sys.exit(main(sys.argv[1:]))
+    with keep_interrupts():
+        sys.exit(main(sys.argv[1:]))

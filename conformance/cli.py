@@ -13,6 +13,7 @@ from contextlib import suppress
 
 from pyetcd.command_line.option_types import Clamped, Duration, Integer
 from pyetcd.command_line.parser import CommandParser
+from pyetcd.command_line.termination import keep_interrupts
 from pyetcd.errors import sentence
 from pyetcd.remote_cluster.connection_flags import add_connection_flags
 
@@ -483,4 +484,5 @@ def _command(name: str) -> Callable[[argparse.Namespace], int]:
 
 
 if __name__ == "__main__":
-    sys.exit(main(sys.argv[1:]))
+    with keep_interrupts():
+        sys.exit(main(sys.argv[1:]))

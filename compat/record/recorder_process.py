@@ -17,6 +17,7 @@ from contextlib import suppress
 from time import monotonic
 
 import grpc
+from pyetcd.command_line.termination import keep_interrupts
 from pyetcd.errors import sentence
 from pyetcd.remote_cluster.client import ClusterClient, error_message
 from pyetcd.remote_cluster.errors import ClusterError
@@ -33,6 +34,7 @@ READ_BYTES = 1 << 18
 TRAFFIC = 0  # standard input
 
 
+@keep_interrupts()
 def main() -> None:
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     signal.signal(signal.SIGTTOU, signal.SIG_IGN)  # This process writes to the terminal from a background group.

@@ -36,13 +36,16 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 def _sub_command(name: str, arguments: list[str]) -> int:
     """Import and run a subcommand. An ``OSError`` is reported in one line instead of with a traceback."""
+    from pyetcd.command_line.termination import keep_interrupts
+
     module = SUB_COMMANDS[name]
     if not _installed(module):
         print(f"pyetcd: the {name} command is not included in this installation", file=sys.stderr)
         return FAILED
     try:
-        run: Callable[[list[str]], int | None] = import_module(module).main
-        status = run(arguments) or 0
+        with keep_interrupts():
+            run: Callable[[list[str]], int | None] = import_module(module).main
+            status = run(arguments) or 0
         sys.stdout.flush()
         return status
     except BrokenPipeError:  # The reader, such as `head`, has closed the pipe.

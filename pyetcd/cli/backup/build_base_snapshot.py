@@ -30,6 +30,7 @@ from pyetcd.backup.restore_point import open_restore_point
 from pyetcd.backup.storage.location import ArchiveLocation
 from pyetcd.backup.storage.storage import Storage
 from pyetcd.cli.backup.restore_point import to_server_state
+from pyetcd.command_line.termination import keep_interrupts
 from pyetcd.launch.python_subprocess import python_module
 from pyetcd.launch.temporary_process import start_process
 from pyetcd.server.datadir.state_at_revision import save_past_state
@@ -94,10 +95,11 @@ if __name__ == "__main__":
     # SystemExit removes the temporary files.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("the child process received SIGTERM"))
     place, history, revision, moment, file = sys.argv[1:]
-    storage = ArchiveLocation(place, bytes.fromhex(sys.stdin.read())).open_for_reading()
-    try:
-        print(build_snapshot(storage, int(history), int(revision), int(moment), Path(file)))
-    except BackupError as problem:
-        sys.exit(str(problem))
-    except OSError as problem:
-        sys.exit(DISK_FULL_STATUS if problem.errno in DISK_FULL else str(problem))
+    with keep_interrupts():
+        storage = ArchiveLocation(place, bytes.fromhex(sys.stdin.read())).open_for_reading()
+        try:
+            print(build_snapshot(storage, int(history), int(revision), int(moment), Path(file)))
+        except BackupError as problem:
+            sys.exit(str(problem))
+        except OSError as problem:
+            sys.exit(DISK_FULL_STATUS if problem.errno in DISK_FULL else str(problem))
