@@ -39,11 +39,11 @@ def _sub_command(name: str, arguments: list[str]) -> int:
     from pyetcd.command_line.termination import keep_interrupts
 
     module = SUB_COMMANDS[name]
-    if not _installed(module):
-        print(f"pyetcd: the {name} command is not included in this installation", file=sys.stderr)
-        return FAILED
     try:
         with keep_interrupts():
+            if not _installed(module):  # This imports the module's package, which can take a second.
+                print(f"pyetcd: the {name} command is not included in this installation", file=sys.stderr)
+                return FAILED
             run: Callable[[list[str]], int | None] = import_module(module).main
             status = run(arguments) or 0
         sys.stdout.flush()

@@ -81,3 +81,19 @@ def test_signal_during_a_garbage_collection_lets_the_other_finalizers_run():
 def test_finalizer_that_fails_without_a_signal_is_reported_and_does_not_stop_the_command(statement, name):
     status, output, errors = run(statement)
     assert (status, output) == (0, ["continued", "cleaned"]) and name in errors
+
+
+@pytest.mark.parametrize("statement", ["send()", "weakref.finalize(Target(), send)"])
+def test_ctrl_c_during_the_import_of_a_commands_package_stops_it_without_a_traceback(statement, tmp_path):
+    (package := tmp_path / "commands").mkdir()
+    (package / "__init__.py").write_text(
+        f"import signal, weakref\nclass Target: pass\nsend = lambda: signal.raise_signal(signal.SIGINT)\n{statement}"
+    )
+    (package / "version.py").write_text("main = print")
+    program = (
+        "import signal, sys; from pyetcd.cli.main import SUB_COMMANDS, main;"
+        "signal.signal(signal.SIGINT, signal.default_int_handler);"
+        f"sys.path.append({str(tmp_path)!r}); SUB_COMMANDS['version'] = 'commands.version'; sys.exit(main(['version']))"
+    )
+    done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True)
+    assert (done.returncode, done.stdout, done.stderr) == (130, "", "")
