@@ -13,6 +13,7 @@ from collections.abc import Callable, Sequence
 from pyetcd.base.installation import require_rocksdb
 from pyetcd.cli.snapshot_save import add_save
 from pyetcd.command_line.parser import CommandParser
+from pyetcd.command_line.termination import exit_on_termination
 from pyetcd.errors import ConfigError, DiskFailure, sentence
 from pyetcd.go_compat.flag_values import ValueSyntaxError, parse_bool, parse_uint
 from pyetcd.go_compat.sizes import human_bytes
@@ -41,6 +42,7 @@ def main(arguments: Sequence[str]) -> int:
         return BAD_ARGUMENTS
     if args.verb != "status":
         require_rocksdb()
+    exit_on_termination()
     try:
         run: Callable[[argparse.Namespace], int] = args.run
         return run(args)

@@ -16,6 +16,8 @@ def exit_on_termination() -> None:
 
     The exit status is 128 plus the signal number, as a shell reports for a process that a signal has killed.
     """
+    if threading.current_thread() is not threading.main_thread():  # Only that thread can install a handler.
+        return
     for number in (signal.SIGTERM, signal.SIGHUP):
         if signal.getsignal(number) is not signal.SIG_IGN:  # nohup ignores SIGHUP.
             signal.signal(number, lambda received, _: sys.exit(128 + received))

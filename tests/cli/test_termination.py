@@ -1,10 +1,15 @@
-"""A signal stops a command even if its handler runs inside a finalizer, whose exceptions Python discards."""
+"""A signal stops a command after its cleanup, even if its handler runs inside a finalizer."""
 
+import os
 import signal
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+
+from pyetcd.cli import snapshot
+from tests.cli.test_snapshot_save import crashed_member
 
 COMMAND = """
 import gc, os, signal, sys, threading, weakref
@@ -97,3 +102,52 @@ def test_ctrl_c_during_the_import_of_a_commands_package_stops_it_without_a_trace
     )
     done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True)
     assert (done.returncode, done.stdout, done.stderr) == (130, "", "")
+
+
+TERMINATED_WHILE_WRITING = """
+import os, signal, sys
+from pathlib import Path
+from pyetcd.cli.main import main
+
+def terminate(frame, event, _):
+    if event == "call" and "pyetcd" in frame.f_globals["__name__"] and any(Path(os.environ["TMPDIR"]).glob("*/*")):
+        sys.setprofile(None)
+        signal.raise_signal(signal.SIGTERM)
+
+def wait_for_directory(event, arguments):
+    if event == "os.mkdir" and not started and str(arguments[0]).startswith(os.environ["TMPDIR"]):
+        started.append(True)
+        sys.setprofile(terminate)
+
+started = []
+sys.addaudithook(wait_for_directory)
+sys.exit(main(sys.argv[1:]))
+"""
+
+
+@pytest.mark.all
+@pytest.mark.parametrize(
+    "command",
+    [
+        "snapshot save --data-dir {member} {scratch}/new.db",
+        "snapshot restore {snapshot} --data-dir {scratch}/restored",
+        "check {member}",
+    ],
+)
+def test_sigterm_leaves_no_copy_of_the_data(command, tmp_path):
+    paths = {name: tmp_path / name for name in ("member", "snapshot", "scratch")}
+    assert snapshot.main(["save", f"--data-dir={crashed_member(paths['member'])}", str(paths["snapshot"])]) == 0
+    paths["scratch"].mkdir()
+    done = subprocess.run(
+        [sys.executable, "-c", TERMINATED_WHILE_WRITING, *(word.format(**paths) for word in command.split())],
+        env={**os.environ, "TMPDIR": str(paths["scratch"])},
+        capture_output=True,
+        text=True,
+    )
+    assert (list(paths["scratch"].iterdir()), done.returncode, done.stderr) == ([], 128 + signal.SIGTERM, "")
+
+
+def test_snapshot_command_works_outside_the_main_thread(tmp_path):
+    arguments = ["save", f"--data-dir={crashed_member(tmp_path / 'member')}", str(tmp_path / "new.db")]
+    with ThreadPoolExecutor(1) as thread:
+        assert thread.submit(snapshot.main, arguments).result() == 0
