@@ -1,5 +1,5 @@
 # Build with `docker build -t pyetcd .`. See docs/guides/deployment.md#build-an-image.
-FROM python:3.13-slim-trixie AS build
+FROM python:3.14-slim-trixie AS build
 RUN apt-get update && apt-get install -y --no-install-recommends cargo gcc libc6-dev
 COPY . /source
 # The mypyc build takes a few minutes. To skip it: docker build --build-arg PYETCD_COMPILED=0
@@ -14,7 +14,7 @@ WORKDIR /peers
 COPY peers/go.mod peers/go.sum ./
 RUN CGO_ENABLED=0 go build -trimpath -ldflags=-s -o /tools/ go.etcd.io/etcd/etcdctl/v3 go.etcd.io/etcd/etcdutl/v3
 
-FROM python:3.13-slim-trixie AS programs
+FROM python:3.14-slim-trixie AS programs
 RUN --mount=type=bind,from=build,source=/wheels,target=/wheels \
     pip install --no-cache-dir --no-index --find-links /wheels "pyetcd-server[buckets]"
 RUN ln -s pyetcd /usr/local/bin/etcd

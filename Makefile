@@ -51,7 +51,7 @@
 #+  make exploration         Explore faults in a kopf and a Go operator, and test Helm. Requires Go and micromamba.
 #+                             Example: PYTEST="-k benchmark"
 #+  make oldest              Run a representative set of tests with the oldest supported version of each dependency.
-#+  make newest              Run the client and fixture tests on Python 3.14 and 3.15. Requires micromamba.
+#+  make newest              Run the client and fixture tests on Python 3.15. Requires micromamba.
 #+  make mixed               Test clusters that mix pyetcd with etcd 3.5, 3.6 and 3.7.
 #+                             Example: MIXED="--only 3.6"
 #+  make round-trip          Move 200,000 keys from etcd to pyetcd and back, using snapshots and data directories.
@@ -192,7 +192,7 @@ oldest: $(VENV)/.installed $(ENGINE)
 
 # The client's behavior on a Python version does not depend on the server, so one server is enough for CI.
 NEWEST_TESTS ?= not [etcd] and not [etcd- and not [grpc-proxy
-NEWEST_PYTHONS := 3.14 3.15
+NEWEST_PYTHONS := 3.15
 .PHONY: newest
 newest: $(VENV)/.installed $(ENGINE) peers-if-go
 	for version in $(NEWEST_PYTHONS); do sh tools/check_python_version.sh $$version -k '$(NEWEST_TESTS)' $(PYTEST) || exit; done

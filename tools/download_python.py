@@ -26,7 +26,7 @@ from pyetcd.launch.conda_download import StepError, download_package, system_ca_
 VERSION = "3.14"
 SPEC = f"python {VERSION}.* *_cp{VERSION.replace('.', '')}"  # The build string excludes the free-threaded build.
 ADVICE = (
-    f"Run the command again, or install Python 3.11 to {VERSION} yourself, for example with "
+    f"Run the command again, or install Python {VERSION} yourself, for example with "
     f"'brew install python@{VERSION}' or 'uv python install {VERSION}'"
 )
 
@@ -41,7 +41,7 @@ def download(prefix: Path, channel: str) -> None:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if marker.exists():
             return
-        print(f"Python 3.11 to {VERSION} was not found. Downloading Python {VERSION} from {channel} into {prefix}")
+        print(f"Python {VERSION} was not found. Downloading Python {VERSION} from {channel} into {prefix}")
         sys.stdout.flush()
         shutil.rmtree(prefix, ignore_errors=True)
         try:

@@ -7,23 +7,23 @@ set -eu
 directory=$1
 shift
 
-is_new_enough() { "$@" -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null; }
-supports_rocksdb() { "$@" -c 'import sys; sys.exit(not (3, 11) <= sys.version_info[:2] <= (3, 14))' 2>/dev/null; }
+is_new_enough() { "$@" -c 'import sys; sys.exit(sys.version_info < (3, 14))' 2>/dev/null; }
+supports_rocksdb() { "$@" -c 'import sys; sys.exit(sys.version_info[:2] != (3, 14))' 2>/dev/null; }
 # A downloaded Python is deleted together with its own environment, so no other environment may use it.
 is_borrowed() { "$@" -c 'import sys; sys.exit(not sys.base_prefix.endswith("/conda-python"))' 2>/dev/null; }
 runs_downloader() { "$@" -c 'import sys; sys.exit(sys.version_info < (3, 8))' 2>/dev/null; }
 identity() { "$@" -c 'import os, sys; print(sys.version, os.path.realpath(sys.base_prefix))' 2>/dev/null; }
-fail() { echo "pyetcd requires Python 3.11 or newer, but $1" >&2; exit 1; }
+fail() { echo "pyetcd requires Python 3.14 or newer, but $1" >&2; exit 1; }
 
 # python3 can be too old, or too new for rocksdict, even if a suitable version is also installed.
 installed_python() {
   case ${PYTHON:-} in *" "*) # This can be a command with arguments, such as "pyenv exec python".
     each=$($PYTHON -c 'import sys; print(sys.executable)' 2>/dev/null) && PYTHON=$each ;;
   esac
-  for each in "${PYTHON:-python3}" python3 python3.13 python3.12 python3.11 python3.14 python; do
+  for each in "${PYTHON:-python3}" python3 python3.14 python; do
     supports_rocksdb "$each" && ! is_borrowed "$each" && echo "$each" && return
   done
-  each=$(uv python find --system '>=3.11,<3.15' 2>/dev/null) && ! is_borrowed "$each" && echo "$each"
+  each=$(uv python find --system '>=3.14,<3.15' 2>/dev/null) && ! is_borrowed "$each" && echo "$each"
 }
 
 # Sets $python. A downloaded Python is stored in the environment, so that deleting the environment removes it.
@@ -36,11 +36,11 @@ find_or_download_python() {
       return
     fi
   done
-  fail "python3 is missing, or too old to download a newer version. Install Python 3.11 to 3.14, or pass its path, for example: make serve PYTHON=/usr/local/bin/python3.13"
+  fail "python3 is missing, or too old to download a newer version. Install Python 3.14, or pass its path, for example: make serve PYTHON=/usr/local/bin/python3.14"
 }
 
 require() {
-  is_new_enough "$@" || fail "$* is older or missing. Install a newer Python, or pass its path, for example: make serve PYTHON=/usr/local/bin/python3.13"
+  is_new_enough "$@" || fail "$* is older or missing. Install a newer Python, or pass its path, for example: make serve PYTHON=/usr/local/bin/python3.14"
 }
 
 selected=$directory/.python-was-selected
@@ -58,9 +58,9 @@ elif [ ! -e "$directory/pyvenv.cfg" ]; then
   find_or_download_python
   echo "Creating a virtual environment in $directory"
   "$python" -m venv --without-pip "$directory"
-elif [ ! -e "$selected" ] && is_new_enough "$directory/bin/python" && ! supports_rocksdb "$directory/bin/python"; then
+elif [ ! -e "$selected" ] && runs_downloader "$directory/bin/python" && ! supports_rocksdb "$directory/bin/python"; then
   find_or_download_python
-  echo "Switching the virtual environment in $directory to $python, because the server needs Python 3.11 to 3.14"
+  echo "Switching the virtual environment in $directory to $python, because the server needs Python 3.14"
   # Each Python version has its own directory of packages, so the user's packages are not deleted.
   rm -f "$directory"/bin/python "$directory"/bin/python3 "$directory"/bin/python3.* "$directory"/bin/pip
   "$python" -m venv --without-pip "$directory"

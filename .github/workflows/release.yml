@@ -27,7 +27,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.13"
+          python-version: "3.14"
       - run: python -m tools.release notes "$GITHUB_REF_NAME" > notes.md
       - run: python -m pip install "setuptools>=77"
       - run: python -m tools.release archive dist
@@ -55,14 +55,14 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.13"
+          python-version: "3.14"
       - run: python -m pip install "$CIBUILDWHEEL"
       - name: Build a mypyc wheel for each Python version
         run: python -m cibuildwheel --output-dir dist
       - name: Build the abi3 wheel for all Python versions
         run: python -m cibuildwheel --output-dir dist
         env:
-          CIBW_BUILD: cp311-*
+          CIBW_BUILD: cp314-*
           CIBW_ENVIRONMENT: PYETCD_ENGINE=required
       - uses: actions/upload-artifact@v6
         with:
@@ -115,7 +115,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.13"
+          python-version: "3.14"
       - uses: actions/download-artifact@v7
         with:
           pattern: files-*

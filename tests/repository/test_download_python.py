@@ -60,7 +60,7 @@ def test_failed_download_leaves_nothing_and_says_what_to_install(problem, channe
     else:
         publish(channel, *([write_python(channel, "exit 1")] if problem == "does not run" else []))
     status, output = finish(start(tmp_path, channel.as_uri()))
-    assert status == 1 and "install Python 3.11 to 3.14" in output.splitlines()[-1] and "Traceback" not in output
+    assert status == 1 and "install Python 3.14" in output.splitlines()[-1] and "Traceback" not in output
     assert not (tmp_path / "venv").exists()
 
 

@@ -38,13 +38,13 @@ def make_environment(directory: Path, programs: dict[str, str], *python: str) ->
 def test_make_fails_with_a_one_line_error_and_creates_no_venv_if_python_is_too_old(tmp_path: Path) -> None:
     done = make_environment(tmp_path, {"python3": OLD_PYTHON})
     assert done.returncode == 1 and done.stderr.count("\n") == 1
-    assert "Python 3.11 or newer" in done.stderr and "PYTHON=" in done.stderr
+    assert "Python 3.14 or newer" in done.stderr and "PYTHON=" in done.stderr
     assert not (tmp_path / ".venv").exists()
 
 
 @pytest.mark.all
 def test_newer_python_is_used_when_default_is_too_old(tmp_path: Path) -> None:
-    done = make_environment(tmp_path, {"python3": OLD_PYTHON, "python3.12": THIS_PYTHON})
+    done = make_environment(tmp_path, {"python3": OLD_PYTHON, "python3.14": THIS_PYTHON})
     assert done.returncode == 0, done.stderr
     assert (tmp_path / ".venv" / "bin" / "pip").exists()
 
@@ -127,7 +127,7 @@ def test_installed_python_with_rocksdict_is_used_without_a_download(name, tmp_pa
     assert "3.14 -m venv" in output and "download_python.py" not in output
 
 
-@pytest.mark.parametrize("minor", [8, 10, 15, 16])
+@pytest.mark.parametrize("minor", [8, 13, 15, 16])
 def test_python_is_downloaded_if_the_only_installed_version_is_unsupported(minor, tmp_path):
     output = make_environment(tmp_path, {"python3": python_version(minor)}).stdout
     assert output.startswith(f"3.{minor} {ROOT}/tools/download_python.py .venv/conda-python\n")
@@ -139,7 +139,7 @@ def test_python_that_another_environment_has_downloaded_is_not_shared(tmp_path):
 
 
 @pytest.mark.skipif(not shutil.which("make"), reason="make is not installed")
-@pytest.mark.parametrize(("minor", "action"), [(12, "3.12 -m venv"), (15, "download_python.py")])
+@pytest.mark.parametrize(("minor", "action"), [(14, "3.14 -m venv"), (15, "download_python.py")])
 def test_exported_python_variable_is_used_only_if_the_server_supports_that_version(minor, action, tmp_path):
     programs = {"python3": python_version(15), "named": python_version(minor), "sh": 'exec /bin/sh "$@"'}
     variables = {"PATH": write_programs(tmp_path, programs), "PYTHON": "named"}
@@ -148,14 +148,15 @@ def test_exported_python_variable_is_used_only_if_the_server_supports_that_versi
 
 
 def test_exported_python_variable_with_arguments_selects_the_interpreter_that_it_runs(tmp_path):
-    programs = {"python3": python_version(11), "named": python_version(13), "launcher": "echo named"}
+    programs = {"python3": python_version(15), "named": python_version(14), "launcher": "echo named"}
     variables = {"PATH": write_programs(tmp_path, programs), "PYTHON": "launcher exec python"}
     command = ["/bin/sh", f"{ROOT}/tools/environment.sh", ".venv"]
-    assert "3.13 -m venv" in subprocess.run(command, cwd=tmp_path, env=variables, capture_output=True, text=True).stdout
+    assert "3.14 -m venv" in subprocess.run(command, cwd=tmp_path, env=variables, capture_output=True, text=True).stdout
 
 
-def test_existing_venv_without_rocksdict_gets_a_supported_python_and_keeps_its_packages(tmp_path):
-    (packages := write_environment(tmp_path, 15) / "lib/python3.15").mkdir(parents=True)
+@pytest.mark.parametrize("minor", [11, 15])
+def test_existing_venv_with_an_unsupported_python_gets_a_supported_one_and_keeps_its_packages(minor, tmp_path):
+    (packages := write_environment(tmp_path, minor) / f"lib/python3.{minor}").mkdir(parents=True)
     output = make_environment(tmp_path, {"python3": python_version(14)}).stdout
     assert "3.14 -m venv --without-pip .venv" in output and packages.exists()
 

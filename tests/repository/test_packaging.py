@@ -154,13 +154,13 @@ def test_compiled_wheel_has_a_tag_that_pip_prefers_to_the_generic_wheels(
             setuptools, "setup", lambda compiled=compiled, **arguments: setup_arguments.update({compiled: arguments})
         )
         runpy.run_path("setup.py")
-    assert setup_arguments[""]["options"]["bdist_wheel"] == {"py_limited_api": "cp311"}
+    assert setup_arguments[""]["options"]["bdist_wheel"] == {"py_limited_api": "cp314"}
     assert "bdist_wheel" not in setup_arguments["1"]["options"]  # type: ignore[operator]
     assert "rust_extensions" in setup_arguments["1"]
     supported_tags = [f"{tag.interpreter}-{tag.abi}" for tag in sys_tags()]
     current_tag = f"cp{sys.version_info[0]}{sys.version_info[1]}"
     assert (
         supported_tags.index(f"{current_tag}-{current_tag}")
-        < supported_tags.index("cp311-abi3")
+        < supported_tags.index("cp314-abi3")
         < supported_tags.index("py3-none")
     )

@@ -147,4 +147,4 @@ def test_nothing_is_published_before_all_tests_have_passed() -> None:
 
 def test_every_python_version_that_runs_the_server_gets_a_compiled_wheel() -> None:
     built = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["cibuildwheel"]["build"]
-    assert built == [f"cp3{minor}-*" for minor in range(11, NEWEST_ROCKSDB_PYTHON[1] + 1)]
+    assert built == [f"cp3{minor}-*" for minor in range(14, NEWEST_ROCKSDB_PYTHON[1] + 1)]

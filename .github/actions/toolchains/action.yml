@@ -1,15 +1,12 @@
 name: Install the toolchains
-description: Install the Python versions, Go and micromamba. The runner already has Rust.
+description: Install Python, Go and micromamba. The runner already has Rust.
 runs:
   using: composite
   steps:
     - uses: actions/setup-python@v6
       with:
-        # The wheel is tested on each version in tests/clusters/python_versions.py. The last version is the default.
-        python-version: |
-          3.13
-          3.12
-          3.11
+        # The wheel is tested on each version in tests/clusters/python_versions.py.
+        python-version: "3.14"
     - uses: actions/setup-go@v6
       with:
         go-version: "1.26"
