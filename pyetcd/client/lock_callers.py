@@ -1,6 +1,6 @@
 """Find the thread or task on whose behalf a lock is acquired.
 
-``gather``, ``shield``, Python 3.11's ``wait_for`` and thread pools run a call in a helper, and not in the requester.
+``gather``, ``shield`` and thread pools run a call in a helper, and not in the requester.
 """
 
 from __future__ import annotations

@@ -309,8 +309,6 @@ def find_records(data: Bytes, start: int, limit: int, kind: RecordType) -> Itera
     The search considers only offsets that are multiples of eight. The function does not verify checksums, because that
     would require all preceding records to be readable.
     """
-    # Python 3.11.2 reads one byte past the searched range, even past the end of a mapping. This limit misses no record.
-    limit = min(limit, len(data) - 1)
     at = data.find(b"\x08%c\x10" % kind, start, limit)
     while at >= 0:
         if at % 8 == 0 and at >= start + 8 and (record := _try_decode_record(data, at)):

@@ -31,7 +31,7 @@ class SyncTask:
         self.cancelled = threading.Event()
         self._work = work
         self._thread = threading.Thread(target=self._run, name="pyetcd.client", daemon=True)
-        if sys.is_finalizing():  # Python 3.11 would wait forever for the thread to start.
+        if sys.is_finalizing():  # Starting a thread would raise PythonFinalizationError.
             work.close()
         else:
             self._thread.start()

@@ -5,7 +5,7 @@ from __future__ import annotations
 import ssl
 from collections.abc import Callable
 from functools import partial
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from pyetcd.transport.tls.certificate_files import TLSError
 from pyetcd.transport.tls.client_certificate import Certificate, read_certificate
@@ -150,14 +150,5 @@ class TLSPolicy:
 
 def presented_chain(tls: ssl.SSLObject, leaf: bytes) -> list[bytes]:
     """Return the DER certificates that the client sent, starting with the client's own certificate."""
-    # This method is public since Python 3.13. In earlier versions, only the private _sslobj has it.
-    ask: Any = getattr(tls, "get_unverified_chain", None) or getattr(tls._sslobj, "get_unverified_chain", None)  # type: ignore[attr-defined]
-    sent = [_der(item) for item in (ask() if ask is not None else None) or []]
+    sent = tls.get_unverified_chain()
     return sent if leaf in sent else [leaf, *sent]
-
-
-def _der(item: Any) -> bytes:
-    if isinstance(item, bytes):
-        return item
-    der: bytes = ssl.PEM_cert_to_DER_cert(item.public_bytes())
-    return der
