@@ -1,6 +1,10 @@
 # Build with `docker build -t pyetcd .`. See docs/guides/deployment.md#build-an-image.
 FROM python:3.14-slim-trixie AS build
-RUN apt-get update && apt-get install -y --no-install-recommends cargo gcc libc6-dev
+RUN apt-get update && apt-get install -y --no-install-recommends gcc libc6-dev
+# Debian's Rust is too old for the Raft extension.
+ENV RUSTUP_HOME=/usr/local/rustup CARGO_HOME=/usr/local/cargo PATH=/usr/local/cargo/bin:$PATH
+COPY --from=rust:1.100-slim-trixie /usr/local/rustup /usr/local/rustup
+COPY --from=rust:1.100-slim-trixie /usr/local/cargo /usr/local/cargo
 COPY . /source
 # The mypyc build takes a few minutes. To skip it: docker build --build-arg PYETCD_COMPILED=0
 ARG PYETCD_COMPILED=1

@@ -107,7 +107,7 @@ BIN := $(VENV)/bin
 PEERS := .peers/bin
 # A compiler that is too old, such as Debian 12's, is ignored. Go 1.21 and later download the version that a module needs.
 GO := $(shell go version 2>/dev/null | awk -F. '$$2 + 0 >= 21')
-RUST := $(shell cargo --version 2>/dev/null | awk -F. '$$2 + 0 >= 85')
+RUST := $(shell cargo --version 2>/dev/null | awk -F. '$$2 + 0 >= 96')
 # The package is reinstalled when one of these files changes. Other changes take effect through the editable installation.
 PACKAGING := pyproject.toml setup.py $(wildcard deploy/etcd_proxy.py migrate/__init__.py backup/__init__.py conformance/__init__.py compat/__init__.py)
 LINKS := $(addprefix pyetcd/,backup compat conformance migrate)
@@ -155,7 +155,7 @@ release-check: $(VENV)/pyvenv.cfg
 test-tools:
 	@$(MAKE) --no-print-directory --silent --jobs 3 $(VENV)/.collected $(VENV)/.installed-test peers-if-go .peers/.downloaded
 	@$(if $(RUST),true,test -e $(VENV)/.engine || \
-	  echo "Without Rust 1.85 or newer, the tests of multi-node clusters are skipped until you run 'make engine'.")
+	  echo "Without Rust 1.96 or newer, the tests of multi-node clusters are skipped until you run 'make engine'.")
 
 # The separate cache leaves the user's own programs at their versions. `make backup-peers` installs the same programs.
 .peers/.downloaded: backup/backup.mk | $(VENV)/.test-packages

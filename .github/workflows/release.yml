@@ -63,7 +63,7 @@ jobs:
         run: python -m cibuildwheel --output-dir dist
         env:
           CIBW_BUILD: cp314-*
-          CIBW_ENVIRONMENT: PYETCD_ENGINE=required
+          CIBW_ENVIRONMENT: PYETCD_ENGINE=required PATH=$HOME/.cargo/bin:$PATH
       - uses: actions/upload-artifact@v6
         with:
           name: files-${{ matrix.machine }}

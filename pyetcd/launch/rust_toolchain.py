@@ -11,7 +11,7 @@ from pathlib import Path
 
 from pyetcd.launch.conda_download import StepError, download_package, system_ca_file
 
-OLDEST_RUST = "1.85"
+OLDEST_RUST = "1.96"
 """The rust-version of raftcore/Cargo.toml. The Makefile has the same limit."""
 
 

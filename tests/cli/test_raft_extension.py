@@ -110,7 +110,7 @@ def test_failure_keeps_the_old_extension_and_says_what_to_install(cargo, version
     (installation.package / EXTENSION.name).write_text("old")
     installation.publish(cargo, version)
     status, output = installation.run()
-    assert status == 1 and "Rust 1.85 or later" in output.splitlines()[-1] and "Traceback" not in output, output
+    assert status == 1 and "Rust 1.96 or later" in output.splitlines()[-1] and "Traceback" not in output, output
     assert installation.files() == installation.original_files | {EXTENSION.name}
     assert (installation.package / EXTENSION.name).read_text() == "old"
 

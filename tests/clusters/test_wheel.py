@@ -27,7 +27,7 @@ DOWNLOADED_RUST = "downloaded Rust"
 @pytest.fixture(scope="module")
 def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
     if not shutil.which("cargo"):
-        skip_or_fail("a wheel with the Raft extension needs Rust: install Rust 1.85 or later")
+        skip_or_fail("a wheel with the Raft extension needs Rust: install Rust 1.96 or later")
     return build(tmp_path_factory.mktemp("dist"), engine="required")[1]
 
 

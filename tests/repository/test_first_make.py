@@ -88,7 +88,7 @@ def test_make_builds_the_go_and_rust_components_only_with_supported_toolchain_ve
 
 
 @pytest.mark.skipif(not shutil.which("make"), reason="make is not installed")
-@pytest.mark.parametrize("cargo", ["exit 127", "echo cargo 1.95.0"])
+@pytest.mark.parametrize("cargo", ["exit 127", "echo cargo 1.100.0"])
 @pytest.mark.parametrize("target", ["cluster", "engine", "serve", "test", "quick"])
 def test_only_make_cluster_and_make_engine_can_download_rust(target, cargo, tmp_path):
     path = write_programs(tmp_path, {"cargo": cargo}) + os.pathsep + os.environ["PATH"]
