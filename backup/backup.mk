@@ -29,4 +29,4 @@ backup-bench: $(VENV)/.installed-test bytecode $(PEERS)/.built backup-peers
 
 .PHONY: kubernetes-schemas
 kubernetes-schemas:
-	cd tools/kubernetes_schemas && schemas=$$(GOTOOLCHAIN=go1.27.3 go run .) && printf '%s\n' "$$schemas" > ../../backup/kubernetes/schemas.json
+	cd tools/kubernetes_schemas && schemas=$$(go run .) && printf '%s\n' "$$schemas" > ../../backup/kubernetes/schemas.json

@@ -49,8 +49,6 @@ KINE_VERSION := 0.18.0
 KINE_DEFAULTS := _journal_mode=WAL&_busy_timeout=30000&_synchronous=NORMAL&_txlock=immediate&_stmt_cache_size=20&cache=shared
 KINE_SERVER := $(RELEASES)/kine-$(KINE_VERSION) --listen-address 127.0.0.1:{port} --metrics-bind-address 0 --endpoint sqlite://{data}/state.db?$(KINE_DEFAULTS)
 
-# This version needs a newer Go than the other programs. Go downloads it.
-$(RELEASES)/kine-0.18.0: export GOTOOLCHAIN := go1.27.4
 $(RELEASES)/kine-%:
 	CGO_ENABLED=1 bash peers/build_release.sh github.com/k3s-io/kine v$* $@
 

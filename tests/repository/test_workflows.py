@@ -30,7 +30,7 @@ def go_version(text, default_patch):
 
 def test_installed_go_version_satisfies_every_go_module_that_the_tests_build():
     inputs = toolchain_inputs("actions/setup-go")
-    # Without check-latest, "1.26" selects whichever patch release the runner has cached.
+    # Without check-latest, "1.27" selects whichever patch release the runner has cached.
     installed = go_version(inputs["go-version"], math.inf if inputs.get("check-latest") else 0)
     modules = [path for top in ("compat", "peers", "tests") for path in (ROOT / top).rglob("go.mod")]
     needed = {path: re.search(r"^go (\S+)", path.read_text(), re.MULTILINE)[1] for path in modules}

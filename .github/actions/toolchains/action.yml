@@ -9,13 +9,9 @@ runs:
         python-version: "3.14"
     - uses: actions/setup-go@v6
       with:
-        go-version: "1.26"
+        go-version: "1.27"
         check-latest: true
         cache-dependency-path: peers/**/go.sum
-    # setup-go forbids toolchain downloads, but the generator of the Kubernetes schemas needs a newer Go.
-    - name: Let Go download a newer toolchain
-      shell: bash
-      run: echo GOTOOLCHAIN=auto >>"$GITHUB_ENV"
     - name: Install micromamba
       shell: bash
       run: |
