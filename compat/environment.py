@@ -18,7 +18,7 @@ from .result_types import NotRun
 
 Settings = Mapping[str, Any]
 BUILD_SECONDS = 3600
-PROTOC = "grpcio-tools==1.85.1"
+PROTOC = "grpcio-tools==1.86.1"
 
 
 def cache_dir() -> Path:

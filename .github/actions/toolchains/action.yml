@@ -1,5 +1,5 @@
 name: Install the toolchains
-description: Install Python, Go and micromamba. The runner already has Rust.
+description: Install Python, Go, Java, Node.js and micromamba. The runner already has Rust.
 runs:
   using: composite
   steps:
@@ -12,6 +12,13 @@ runs:
         go-version: "1.27"
         check-latest: true
         cache-dependency-path: peers/**/go.sum
+    - uses: actions/setup-java@v5
+      with:
+        distribution: temurin
+        java-version: "25"
+    - uses: actions/setup-node@v6
+      with:
+        node-version: "26"
     - name: Install micromamba
       shell: bash
       run: |
