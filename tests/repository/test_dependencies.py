@@ -60,9 +60,9 @@ def test_server_does_not_import_dependencies_of_other_commands() -> None:
 
 MINIMUM_VERSIONS = {
     "bcrypt": (4, 3),  # Earlier versions crash the process on a truncated password hash.
-    "opentelemetry-sdk": (1, 27),  # This is the last version that works with protobuf 4.
-    "opentelemetry-exporter-otlp-proto-grpc": (1, 27),
-    "PyYAML": (6, 0, 1),  # Earlier versions do not install on Python 3.12.
+    "opentelemetry-sdk": (1, 28),  # Earlier versions require protobuf 4, which does not load on Python 3.14.
+    "opentelemetry-exporter-otlp-proto-grpc": (1, 28),
+    "PyYAML": (6, 0, 3),  # Earlier versions have no wheels for Python 3.14.
 }
 
 
