@@ -259,7 +259,7 @@ fn handed_out(py: Python<'_>, batch: Batch) -> Work<'_> {
 }
 
 /// Must equal `REQUIRED_VERSION` in pyetcd/consensus/raft/rust_extension_check.py, which rejects stale builds.
-const VERSION: u32 = 5;
+const VERSION: u32 = 6;
 
 #[pymodule]
 fn raftcore(module: &Bound<'_, PyModule>) -> PyResult<()> {

@@ -11,7 +11,7 @@ from typing import Final
 
 from pyetcd.base.installation import raft_extension_advice
 
-REQUIRED_VERSION: Final = 5
+REQUIRED_VERSION: Final = 6
 """The value of VERSION in raftcore/src/lib.rs.  Increase both numbers with every change in raftcore/."""
 
 

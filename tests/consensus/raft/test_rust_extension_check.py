@@ -11,7 +11,7 @@ from pyetcd.consensus.raft.rust_extension_check import REQUIRED_VERSION
 from tests.servers import free_ports
 from tests.upstream_tools import ROOT
 
-VERSION_AND_SOURCES = (5, "5d2623807cee06fa")
+VERSION_AND_SOURCES = (6, "3006a7c1246ef27e")
 """The version of the extension, and the checksum of the sources of that version."""
 
 
