@@ -13,7 +13,7 @@ ARG PYETCD_COMMIT=
 RUN PYETCD_ENGINE=required pip wheel --wheel-dir /wheels "/source[buckets]"
 
 # Upstream's etcdctl and etcdutl, at the versions that the tests use.
-FROM golang:1.27-trixie AS tools
+FROM golang:1.26-trixie AS tools
 WORKDIR /peers
 COPY peers/go.mod peers/go.sum ./
 RUN CGO_ENABLED=0 go build -trimpath -ldflags=-s -o /tools/ go.etcd.io/etcd/etcdctl/v3 go.etcd.io/etcd/etcdutl/v3

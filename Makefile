@@ -393,9 +393,12 @@ peers-if-go:
 	@echo "Without Go 1.21 or newer, the tests that need etcd 3.5 to 3.7 are skipped."
 endif
 
+# etcd 3.7.1 is released with this Go version. Another version changes some of etcd's error messages.
+ETCD_GO := GOTOOLCHAIN=go1.26.5
+
 # Go builds at a low priority, because pip has the longest sequence of steps that cannot run in parallel.
 $(PEERS)/.built: peers/go.mod peers/go.sum peers/build.sh
-	GOGC=400 nice bash peers/build.sh $(PEERS)
+	$(ETCD_GO) GOGC=400 nice bash peers/build.sh $(PEERS)
 	@touch $@
 
 bench-tools: $(PEERS)/load

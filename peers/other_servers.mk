@@ -17,7 +17,7 @@ RELEASES := .peers/bin
 releases: $(RELEASES)/.releases $(RELEASES)/etcd-3.5.16 $(RELEASES)/etcd-3.6.0
 
 $(RELEASES)/.releases: $(wildcard peers/etcd-*/go.mod peers/etcd-*/go.sum) peers/build_older_versions.sh
-	bash peers/build_older_versions.sh $(RELEASES)
+	$(ETCD_GO) bash peers/build_older_versions.sh $(RELEASES)
 	@touch $@
 
 release-reports: releases
@@ -27,10 +27,10 @@ release-reports: releases
 	-$(BIN)/python -m pyetcd.conformance.cli run --cases conformance/cases --server $(RELEASES)/etcd-3.5 --any-release --title "etcd 3.5" --html build/conformance-3.5.html
 
 $(RELEASES)/etcd-3.5.%:
-	CGO_ENABLED=0 bash peers/build_release.sh go.etcd.io/etcd/server/v3 v3.5.$* $@
+	$(ETCD_GO) CGO_ENABLED=0 bash peers/build_release.sh go.etcd.io/etcd/server/v3 v3.5.$* $@
 
 $(RELEASES)/etcd-3.6.%:
-	CGO_ENABLED=0 bash peers/build_release.sh go.etcd.io/etcd/server/v3 v3.6.$* $@
+	$(ETCD_GO) CGO_ENABLED=0 bash peers/build_release.sh go.etcd.io/etcd/server/v3 v3.6.$* $@
 
 histories: $(VENV)/.installed-test bytecode $(PEERS)/.built releases backup-peers
 	$(BIN)/python -m tests.histories $(HISTORIES)

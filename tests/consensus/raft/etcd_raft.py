@@ -65,8 +65,8 @@ class Library:
 def library(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Library]:
     require_tool("etcd")  # if etcd was built, a Go toolchain is available to build its Raft library
     program = tmp_path_factory.mktemp("oracle") / "oracle"
-    like_the_peers = os.environ | {"CGO_ENABLED": "0"}  # matches the etcd build, so that Go can reuse its build cache
-    subprocess.run(["go", "build", "-trimpath", "-o", program, "."], cwd=SOURCE, env=like_the_peers, check=True)
+    without_cgo = os.environ | {"CGO_ENABLED": "0"}
+    subprocess.run(["go", "build", "-trimpath", "-o", program, "."], cwd=SOURCE, env=without_cgo, check=True)
     running = Library(program)
     yield running
     running.close()
