@@ -67,6 +67,7 @@ def like_macos() -> None:
         for name in names:
             if hasattr(module, name):
                 delattr(module, name)
+    os.process_cpu_count = os.cpu_count  # os makes this choice on import if sched_getaffinity is missing.
     fcntl.F_FULLFSYNC = 51  # type: ignore[attr-defined]  # Linux rejects this command, as some macOS file systems do
     hide_proc()
     get, put = resource.getrlimit, resource.setrlimit
