@@ -48,7 +48,8 @@ def lines_of(folder: Path, command: tuple[str, ...], flags: tuple[str, ...]) -> 
         traffic(server)
     finally:
         server.stop()
-    return [json.loads(line) for line in server.log.read_text().splitlines() if line.startswith("{")]
+    text = re.sub(" +", " ", server.log.read_text())  # protobuf-go doubles some spaces, depending on the build.
+    return [json.loads(line) for line in text.splitlines() if line.startswith("{")]
 
 
 @pytest.fixture(scope="module")

@@ -7,6 +7,7 @@ import os
 from pathlib import Path
 
 import pytest
+from pyetcd.conformance.case_format.compare import normalize_spaces
 
 from pyetcd.consensus.rafthttp.headers import MemberIdentity, PeerRejection
 from pyetcd.consensus.rafthttp.incoming_snapshot import IncomingSnapshot
@@ -114,7 +115,7 @@ def test_etcd_rejects_malformed_snapshots_with_the_same_messages_as_pyetcd(tmp_p
             connection = http.client.HTTPConnection("127.0.0.1", server.peer_port, timeout=60)
             connection.request("POST", "/raft/snapshot", body, own.request_headers())
             answer = connection.getresponse()
-            assert (answer.status, answer.read().decode()) == (400, text + "\n")
+            assert (answer.status, normalize_spaces(answer.read().decode())) == (400, normalize_spaces(text) + "\n")
     finally:
         server.stop()
 

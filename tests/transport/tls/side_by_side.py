@@ -32,6 +32,15 @@ _MASKS = (
 )
 
 
+def without_optional_spaces(response: str) -> str:
+    """Remove the spaces that protobuf-go adds to JSON in some builds, and correct the content length."""
+    head, separator, body = response.partition("\n\n")
+    compact = body.replace(', "', ',"')
+    removed = len(body) - len(compact)
+    head = re.sub(r"(?i)(?<=content-length: )\d+", lambda length: str(int(length[0]) - removed), head)
+    return head + separator + compact
+
+
 def masked(text: str) -> str:
     for pattern, instead in _MASKS:
         text = pattern.sub(instead, text)
@@ -91,7 +100,7 @@ class TLSServer(Server):
             done = subprocess.run(command, capture_output=True, text=True, timeout=120, env={})
             if self.side == "ours" or done.returncode != CURL_STREAM_RESET:
                 break
-        return masked(done.stdout + done.stderr).replace("\r\n", "\n")
+        return without_optional_spaces(masked(done.stdout + done.stderr).replace("\r\n", "\n"))
 
     def curl_until(self, wanted: str, url: str, *arguments: str) -> str:
         """Return the beginning of an endless response, up to ``wanted``."""
