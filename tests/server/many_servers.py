@@ -25,7 +25,7 @@ from pyetcd.server.bootstrap import open_member
 from pyetcd.server.server import Server, build
 from pyetcd.testing.memory_storage import MemoryDisk
 from pyetcd.transport.net.reactor.reactor import LoopReactor
-from tests.transport.net.on_reactor import run
+from tests.transport.net.on_reactor import run, turn
 
 SILENT = Logger(LogOutput([]))
 
@@ -71,6 +71,7 @@ def remaining_resources(reactor: LoopReactor) -> dict[str, object]:
 
 
 async def main(reactor: LoopReactor, folder: str, servers: int, rounds: int) -> None:
+    reactor.getThreadPool().adjustPoolsize(servers + 1, servers + 1)  # Otherwise, its size would depend on timing.
     for number in range(rounds):
         running = [new_server(reactor, folder, f"{number}-{at}") for at in range(servers)]
         await gatherResults([server.start() for server in running])
@@ -80,6 +81,7 @@ async def main(reactor: LoopReactor, folder: str, servers: int, rounds: int) -> 
         await deferToThreadPool(reactor, reactor.getThreadPool(), sys.stdin.readline)
         await gatherResults([server.stop() for server in running])
         del running, server
+        await turn(reactor)  # asyncio closes an aborted connection in the next iteration.
         print(json.dumps(remaining_resources(reactor)), flush=True)
 
 
