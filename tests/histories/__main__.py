@@ -1,27 +1,11 @@
 """Migrate generated clusters of old etcd releases with every method (``make histories``)."""
 
 import argparse
-import shutil
 import sys
-import tempfile
-import traceback
 from concurrent.futures import ProcessPoolExecutor
 from functools import partial
-from pathlib import Path
 
-from tests.histories.methods import METHODS, migrate_history
-
-
-def passes(methods, seed):
-    folder = Path(tempfile.mkdtemp(prefix=f"history-{seed}-"))
-    try:
-        told, outcomes = migrate_history(seed, folder, methods)
-    except Exception:
-        print(f"seed {seed} failed, and its files are in {folder}:\n{traceback.format_exc()}", flush=True)
-        return False
-    shutil.rmtree(folder)
-    print(f"seed {seed}: {', '.join(told)}\n  {', '.join(map(' '.join, outcomes.items()))}", flush=True)
-    return True
+from tests.histories.methods import METHODS, passes
 
 
 def main():

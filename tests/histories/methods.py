@@ -5,7 +5,10 @@ A method returns KEPT or REFUSED. A refusal passes only if the cluster's history
 
 import shutil
 import subprocess
+import tempfile
+import traceback
 from contextlib import closing
+from pathlib import Path
 
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.clusters.cluster import eventually
@@ -173,3 +176,16 @@ def migrate_history(seed, folder, methods=METHODS):
             error.add_note(f"seed {seed}: {', '.join(history.told)}; earlier methods: {outcomes}")
             raise
     return history.told, outcomes
+
+
+def passes(methods, seed):
+    """Run one seed and print its result. Worker processes cannot import a function from ``__main__.py``."""
+    folder = Path(tempfile.mkdtemp(prefix=f"history-{seed}-"))
+    try:
+        told, outcomes = migrate_history(seed, folder, methods)
+    except Exception:
+        print(f"seed {seed} failed, and its files are in {folder}:\n{traceback.format_exc()}", flush=True)
+        return False
+    shutil.rmtree(folder)
+    print(f"seed {seed}: {', '.join(told)}\n  {', '.join(map(' '.join, outcomes.items()))}", flush=True)
+    return True

@@ -1,6 +1,8 @@
 """Clusters of old etcd releases migrate completely, or are refused before anything changes."""
 
 import json
+import subprocess
+import sys
 import urllib.request
 from contextlib import closing
 
@@ -9,10 +11,11 @@ import pytest
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.clusters.cluster import eventually
 from tests.histories import methods
-from tests.histories.cluster import AgedCluster, patiently
+from tests.histories.cluster import AgedCluster, patiently, program
 from tests.migrate.methods.move.move_process import Move
 from tests.migrate.methods.replace.harness import Load
 from tests.migrate.workload import Client, Writer
+from tests.upstream_tools import ROOT
 from tests.variants import further
 
 pytestmark = pytest.mark.all
@@ -22,6 +25,14 @@ pytestmark = pytest.mark.all
 def test_every_method_keeps_a_generated_history_or_refuses_it(seed, tmp_path):
     _, outcomes = methods.migrate_history(seed, tmp_path)
     assert len(outcomes) == len(methods.METHODS) and methods.KEPT in outcomes.values()
+
+
+def test_history_command_runs_a_seed_in_a_worker_process():
+    for release in ("3.4.16", "3.5.16", "3.5", "3.7"):
+        program(release)  # This skips the test if a release is missing, which the worker cannot do.
+    command = [sys.executable, "-m", "tests.histories", "--seeds=1", "--only=restore"]
+    result = subprocess.run(command, cwd=ROOT, capture_output=True, text=True)
+    assert (result.returncode, result.stdout.splitlines()[-1:]) == (0, ["1 passed, 0 failed"]), result
 
 
 @pytest.fixture
