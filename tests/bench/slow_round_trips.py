@@ -204,7 +204,7 @@ async def relay(port, reader, writer):
     try:
         far_reader, far_writer = await asyncio.open_connection("127.0.0.1", port)
         await asyncio.gather(copy(reader, far_writer), copy(far_reader, writer))
-    except (OSError, asyncio.CancelledError):  # Python 3.11 prints a traceback for a canceled connection handler.
+    except OSError:
         writer.close()
 
 

@@ -222,13 +222,13 @@ def _add_history(group: CommandParser) -> None:
     )
     _archive_flags(parser)
     add = parser.add_argument
-    # With nargs="?", Python 3.11 would not accept KEY after an option, as in "--prefix KEY".
     add(
         "key",
+        nargs="?",
         metavar="KEY",
         help="The etcd key for which to show the changes. If you pass --prefix, KEY is a key prefix. If you "
         "pass --deleted, KEY is optional.",
-    ).required = False
+    )
     add(
         "--deleted",
         action="store_true",
