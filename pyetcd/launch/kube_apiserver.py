@@ -184,6 +184,7 @@ class KubeAPIServer(Program):
     def _client_context(self) -> ssl.SSLContext:
         context = ssl.create_default_context(cafile=self.certificate)
         context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # The user's --tls-cert-file may not include its CA.
+        context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # Kubernetes accepts a CA without the key usage extension.
         return context
 
 

@@ -16,7 +16,7 @@ from tests.grpc_client.strict_ssl import strict, without_key_identifiers  # noqa
 from tests.repository.source_files import ROOT, modules
 
 OWN_AUTHORITY = {"compat/kubernetes/api_client.py", "pyetcd/launch/kube_apiserver.py"}
-"""These modules connect to an API server that has just generated its own certificate."""
+"""These modules connect to an API server that they have started, and trust only its certificate file."""
 
 
 def http_status(url: str, context: ssl.SSLContext) -> int:

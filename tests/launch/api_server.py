@@ -27,7 +27,7 @@ class Answer(BaseHTTPRequestHandler):
 def main() -> None:
     folder = Path(FLAGS["cert-dir"])
     authority = Authority(folder)
-    pair = authority.server()
+    pair = (FLAGS["tls-cert-file"], FLAGS["tls-private-key-file"]) if "tls-cert-file" in FLAGS else authority.server()
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
     context.load_cert_chain(*pair)
     server = HTTPServer((FLAGS["bind-address"], int(FLAGS["secure-port"])), Answer)

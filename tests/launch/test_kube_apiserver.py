@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from pyetcd.launch.certificates import Authority
 from pyetcd.launch.kube_apiserver import KubeAPIServer
 
 STAND_IN = (sys.executable, str(Path(__file__).with_name("api_server.py")))
@@ -45,3 +46,14 @@ def test_kubeconfig_token_is_accepted_and_other_tokens_are_rejected() -> None:
         kubernetes.restart()
         assert ask(kubernetes.kubeconfig)
     assert not kubernetes.folder.exists()
+
+
+@pytest.mark.parametrize("includes_ca", [False, True])
+def test_own_certificate_without_key_identifiers_is_trusted(includes_ca, tmp_path, monkeypatch):
+    monkeypatch.setattr(Authority, "has_key_identifiers", False)
+    authority, chain = Authority(tmp_path), tmp_path / "chain.crt"
+    certificate, key = authority.server()
+    chain.write_text(Path(certificate).read_text() + (Path(authority.file).read_text() if includes_ca else ""))
+    flags = [f"--tls-cert-file={chain}", f"--tls-private-key-file={key}"]
+    with KubeAPIServer("http://127.0.0.1:2379", STAND_IN, flags=flags) as kubernetes:
+        assert kubernetes.get("/readyz")[0] == 200
