@@ -56,3 +56,8 @@ def test_python_client_example_reads_a_key_with_a_certificate_and_a_password(tmp
     script += commands("guides/authentication.md") + f"python - <<'END'\n{example}END\n"
     # The quotes keep run_on_free_ports from adding --endpoints, which conflicts with the guide's ETCDCTL_ENDPOINTS.
     assert run_on_free_ports(script.replace("etcdctl ", "'etcdctl' "), tmp_path).endswith("OK\nnavy\n")
+
+
+def test_certificates_of_the_guide_pass_the_strict_checks_of_python_clients(tmp_path):
+    run("".join(blocks(PAGE, "sh", "Set up mutual TLS")[:2]), tmp_path)
+    assert run("openssl verify -x509_strict -CAfile ca.crt server.crt", tmp_path) == "server.crt: OK\n"
