@@ -52,6 +52,7 @@ class CommandParser(argparse.ArgumentParser):
             formatter_class=_Formatter,
             allow_abbrev=allow_abbrev,
             add_help=False,
+            color=False,  # Python 3.14 colors a redirected standard error if standard output is a terminal.
         )
         self.add_argument("-h", "--help", action="help", help="Show this help and exit.")
         self.commands: dict[str, CommandParser] = {}

@@ -141,6 +141,13 @@ def test_usage_error_ends_with_a_suggestion(
     assert (found, out, err.splitlines()[-1]) == (status, "", message)
 
 
+@pytest.mark.parametrize("line", ["backup rn", "backup run", "backup", "backup run --help"])
+def test_usage_has_no_color_codes_where_argparse_would_use_color(line, capsys, monkeypatch):
+    monkeypatch.setenv("PYTHON_COLORS", "1")
+    _, out, err = run(line, capsys)
+    assert "usage: pyetcd backup" in out + err and "\x1b" not in out + err
+
+
 @pytest.mark.parametrize("line", ["serve", "server", "run-server", "start-server", "serve --data-dir d", "help serve"])
 def test_guess_at_the_server_command_suggests_the_server_that_keeps_its_data(line, capsys):
     status, _, err = run(line, capsys)

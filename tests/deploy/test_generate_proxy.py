@@ -1,5 +1,8 @@
 """tools/generate_proxy.py joins modules only if they behave the same as one file."""
 
+import subprocess
+import sys
+
 import pytest
 
 from tools import generate_proxy
@@ -41,3 +44,10 @@ def test_check_fails_until_an_outdated_script_is_generated_again(tmp_path, monke
     generate_proxy.SCRIPT.write_text("outdated")
     assert "python -m tools.generate_proxy" in run("--check")
     assert run() == run("--check") == 0
+
+
+@pytest.mark.parametrize("arguments", [[], ["run"]])
+def test_usage_error_of_the_script_has_no_color_codes_where_argparse_would_use_color(arguments, monkeypatch):
+    monkeypatch.setenv("PYTHON_COLORS", "1")
+    result = subprocess.run([sys.executable, generate_proxy.SCRIPT, *arguments], capture_output=True, text=True)
+    assert result.stderr.startswith("usage: ") and "\x1b" not in result.stderr
