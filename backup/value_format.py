@@ -24,6 +24,8 @@ CONTEXT_LINES = 3
 COMPARED_LINES = 3000
 """If the differing section has more lines than this, it is not searched for common lines, which would take minutes."""
 LINE_LENGTH = 1000
+INDENTED_LEVELS = 100
+"""JSON with more levels is shown unchanged, because its indentation grows with the square of its depth."""
 
 
 def is_secret(key: bytes) -> bool:
@@ -60,8 +62,17 @@ def format_value(key: bytes, value: bytes, *, show_secrets: bool = False) -> lis
             parsed = json.loads(text)
             if is_object(parsed):
                 return [escape_unprintable(line) for line in yaml_lines(parsed)]
-            text = json.dumps(parsed, indent=1, ensure_ascii=False)
+            if not _is_deeper_than(parsed, INDENTED_LEVELS):
+                text = json.dumps(parsed, indent=1, ensure_ascii=False)
     return [escape_unprintable(line) for line in text.split("\n")] if text else ["(empty)"]
+
+
+def _is_deeper_than(value: object, levels: int) -> bool:
+    """Return whether a JSON value has more than ``levels`` levels of objects and arrays."""
+    if not isinstance(value, dict | list):
+        return False
+    children = value.values() if isinstance(value, dict) else value
+    return levels == 0 or any(_is_deeper_than(each, levels - 1) for each in children)
 
 
 def escape_unprintable(text: str) -> str:
