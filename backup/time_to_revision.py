@@ -114,11 +114,15 @@ def revision_at(archive: Archive, timestamp: int) -> ResolvedRevision:
     marks = read_marks(blocks)
     if (idle_marker := archive.catalog.idle_marker) and idle_marker.history == found.timeline:
         marks.append(RevisionTimestamp(idle_marker.until, idle_marker.revision))
-    follows_gap = any(run[0] is found for run in archive.catalog.runs[1:])
-    index = TimeIndex(marks, read_arrivals(blocks), found.first - 1 if follows_gap else 0)
-    revision = index.revision_at(timestamp)
-    if revision is None:
-        raise _gap_error(timestamp, *index.nearest(timestamp))
+    # A gap can extend past the first file after it, because times advance only when a poll succeeds.
+    last_missing = next((run[0].first - 1 for run in archive.catalog.runs[1:] if found in run), 0)
+    index = TimeIndex(marks, read_arrivals(blocks), last_missing)
+    # After a restore of the source, the first mark has revision 0, which means that the revision is unknown.
+    if not (revision := index.revision_at(timestamp)):
+        before, after = index.nearest(timestamp)
+        if not last_missing and index.revision_at(before) == 0:  # Retention has deleted the earlier timeline.
+            raise _too_early_error(timestamp, after)
+        raise _gap_error(timestamp, before, after)
     return ResolvedRevision(revision, found.timeline, timestamp)
 
 
@@ -196,8 +200,12 @@ def _out_of_range_error(timelines: list[_Timeline], timestamp: int) -> NotRestor
     if timestamp > timelines[-1].until:
         return NotRestorable(f"{prefix} ends at {format_time(timelines[-1].until)}. Use an earlier time or --at latest")
     if not before:
-        return NotRestorable(f"{prefix} begins at {format_time(ceil_to_second(min(after)))}")
+        return _too_early_error(timestamp, ceil_to_second(min(after)))
     return _gap_error(timestamp, max(before) // 1000 * 1000, ceil_to_second(min(after)))
+
+
+def _too_early_error(timestamp: int, start: int) -> NotRestorable:
+    return NotRestorable(f"cannot restore to {format_time(timestamp)}: the archive begins at {format_time(start)}")
 
 
 def _gap_error(timestamp: int, before: int, after: int) -> NotRestorable:

@@ -1,0 +1,84 @@
+"""A time just after a restore or a compaction of the source resolves to a revision that the archive has, or to none."""
+
+import pytest
+from pyetcd.backup.archive import Archive
+from pyetcd.backup.errors import NotRestorable
+from pyetcd.backup.recording.retention import apply_retention
+from pyetcd.backup.time_format import format_time
+from pyetcd.backup.time_to_revision import revision_at
+
+from pyetcd.cli.backup.build_base_snapshot import build_snapshot
+from tests.backup.recorded import NOON, Recording, Source
+
+
+@pytest.fixture
+def recording(tmp_path):
+    """Return a backup in which revision N + 1 was written N seconds after NOON, up to second 5."""
+    made = Recording(Source(), tmp_path / "archive")
+    for number in range(5):
+        made.second((b"a", b"%d" % number))
+    return made
+
+
+def interrupt(recording, cause, seconds=3):
+    """Resume the backup after an outage, during which the source reached revision 9."""
+    recording.source.now += seconds * 1000
+    for number in range(3):
+        recording.source.write([(b"b", b"%d" % number)])
+    if cause == "restore":
+        recording.new_timeline(recording.source, is_restored=True)
+    else:
+        recording.lose(recording.source.revision)
+
+
+def expire(recording, cutoff):
+    def build(base, target):
+        return build_snapshot(recording.storage, base.timeline, base.revision, base.timestamp, target)
+
+    apply_retention(recording.storage, cutoff, 0, build)
+    return Archive(recording.storage)
+
+
+@pytest.mark.parametrize("cause", ["restore", "compaction"])
+@pytest.mark.parametrize("files_before_first_poll", [0, 1, 2])
+def test_time_in_a_short_gap_is_refused_even_if_changes_arrive_before_the_first_poll(
+    recording, cause, files_before_first_poll
+):
+    interrupt(recording, cause)
+    for _ in range(files_before_first_poll):
+        recording.source.write([(b"c", b"early")])
+        recording.hear()
+        recording.write()
+    recording.second((b"c", b"polled"))
+    archive = Archive(recording.storage)
+    with pytest.raises(NotRestorable, match="has a gap") as refusal:
+        revision_at(archive, NOON + 6500)
+    assert refusal.value.nearest == (NOON + 5000, NOON + 9000)
+    assert [revision_at(archive, each).revision for each in refusal.value.nearest] == [6, recording.source.revision]
+
+
+@pytest.mark.parametrize("seconds", [3, 60])
+@pytest.mark.parametrize("moment", [NOON + 5000, NOON + 6500])
+def test_time_before_a_restore_names_the_archives_start_once_the_older_timeline_has_expired(recording, seconds, moment):
+    interrupt(recording, "restore", seconds)
+    recording.second((b"c", b"1"))
+    start = recording.source.now
+    recording.second((b"c", b"2"))
+    archive = expire(recording, NOON + 6000)
+    assert {each.timeline for each in archive.catalog.changes} == {2}
+    with pytest.raises(NotRestorable, match=f"the archive begins at {format_time(start)}"):
+        revision_at(archive, moment)
+    assert revision_at(archive, start).revision == 10
+
+
+def test_earliest_listed_time_stays_restorable_if_a_change_arrived_after_its_poll(recording):
+    recording.source.now += 1000
+    recording.ask()
+    recording.source.write([(b"a", b"after the poll")])
+    recording.hear()
+    recording.write()
+    for number in range(2):
+        recording.second((b"b", b"%d" % number))
+    archive = expire(recording, NOON + 6000)
+    assert archive.catalog.restorable_ranges()[0].since == NOON + 6000
+    assert [revision_at(archive, NOON + each).revision for each in (6000, 7000)] == [6, 8]
