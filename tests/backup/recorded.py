@@ -15,6 +15,7 @@ from pyetcd.backup.storage.directory import DirectoryStorage
 from pyetcd.backup.storage.encrypted import with_decryption
 from pyetcd.backup.time_to_revision import RevisionTimestamp
 
+from pyetcd.cli.backup.build_base_snapshot import build_snapshot
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.kv_pb2 import Event, KeyValue
 from pyetcd.server.datadir.import_snapshot import write_snapshot
@@ -123,6 +124,10 @@ class Recording:
             incoming, BaseSnapshot(self.buffer.timeline, revision, self.compacted, 2, self.source.now).name
         )
 
+    def build_base(self, base: BaseSnapshot, target: Path) -> int:
+        """Build a snapshot from the archive's files, as retention would, but in this process."""
+        return build_snapshot(self.storage, base.timeline, base.revision, base.timestamp, target)
+
     def hear(self) -> None:
         """Buffer all new changes, as the watch would."""
         for revision in range(self.buffer.last + 1, self.source.revision + 1):
@@ -152,3 +157,11 @@ class Recording:
         self.buffer = ChangeBuffer(self.buffer.timeline, compacted, self.buffer.start_mark)
         self.buffer.record_leases({}, (), is_full_list=True)
         self.base()
+
+
+def record_five_seconds(folder: Path) -> Recording:
+    """Return a backup in which revision N + 1 was written N seconds after NOON, up to second 5."""
+    made = Recording(Source(), folder)
+    for number in range(5):
+        made.second((b"a", b"%d" % number))
+    return made

@@ -16,7 +16,7 @@ from pyetcd.backup.recording.jump_tolerant_clock import (
 )
 from pyetcd.backup.time_to_revision import revision_at
 
-from tests.backup.recorded import NOON, Recording, Source
+from tests.backup.recorded import NOON, Recording, record_five_seconds
 
 DAY = 86_400_000
 
@@ -69,11 +69,7 @@ def test_recorded_time_does_not_go_back_when_the_system_clock_is_set_back_slight
 
 @pytest.fixture
 def recording(tmp_path: Path) -> Recording:
-    """Return a backup in which revision N + 1 was written N seconds after NOON, up to second 5."""
-    made = Recording(Source(), tmp_path / "archive")
-    for number in range(5):
-        made.second((b"a", b"%d" % number))
-    return made
+    return record_five_seconds(tmp_path / "archive")
 
 
 def change_clock(recording: Recording, moment: int) -> Archive:

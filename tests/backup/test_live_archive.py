@@ -17,7 +17,6 @@ from pyetcd.backup.storage.storage import Storage, StorageWrapper
 from pyetcd.backup.storage.temp_snapshots import OpenFileCache
 from pyetcd.backup.ui.archive_queries import ArchivePosition, ArchiveView
 
-from pyetcd.cli.backup.build_base_snapshot import build_snapshot
 from pyetcd.cli.backup.check import command
 from pyetcd.cli.backup.check.archive import restored_hash
 from pyetcd.cli.main import main
@@ -91,7 +90,7 @@ def expire(recording: Recording, seconds: int = 2) -> None:
         recording.storage,
         recording.source.now - SECONDS * 1000,
         0,
-        lambda base, path: build_snapshot(recording.storage, base.timeline, base.revision, base.timestamp, path),
+        recording.build_base,
     )
 
 

@@ -17,7 +17,7 @@ from pyetcd.backup.recording.retention_cutoff import RetentionCutoff
 from pyetcd.backup.restore_point import open_restore_point
 from pyetcd.backup.time_to_revision import revision_at
 
-from pyetcd.cli.backup.build_base_snapshot import BaseSnapshotBuilder, build_snapshot
+from pyetcd.cli.backup.build_base_snapshot import BaseSnapshotBuilder
 from pyetcd.cli.backup.check.archive import restored_hash
 from pyetcd.cli.backup.restore_point import to_server_state
 from pyetcd.cli.backup.run import PlainLog
@@ -157,10 +157,6 @@ def test_idle_cluster_stays_restorable_after_retention_cleanup(recording: Record
     assert revision_at(Archive(recording.storage), NOON + 41 * SECOND).revision == recording.source.revision
 
 
-def in_process(recording: Recording) -> retention.BuildBase:
-    return lambda base, target: build_snapshot(recording.storage, base.timeline, base.revision, base.timestamp, target)
-
-
 def test_retention_cleanup_frees_space_even_if_the_disk_is_too_full_for_the_new_snapshot(
     recording: Recording, tmp_path: Path
 ) -> None:
@@ -169,7 +165,7 @@ def test_retention_cleanup_frees_space_even_if_the_disk_is_too_full_for_the_new_
     def make_base(base: BaseSnapshot, target: Path) -> int:
         if target.parent == first.parent:
             raise OSError(ENOSPC, "No space left on device")
-        return in_process(recording)(base, target)
+        return recording.build_base(base, target)
 
     apply_retention(recording.storage, NOON + 20 * SECOND, 0, make_base)
     archive = Archive(recording.storage)
@@ -185,7 +181,7 @@ def test_retention_cleanup_deletes_nothing_if_an_archive_file_that_it_reads_is_c
     file.write_bytes(file.read_bytes()[:-1])
     before = recording.storage.sizes()
     with pytest.raises(CorruptArchive, match=file.name):
-        apply_retention(recording.storage, NOON + 20 * SECOND, 0, in_process(recording))
+        apply_retention(recording.storage, NOON + 20 * SECOND, 0, recording.build_base)
     assert recording.storage.sizes() == before
 
 
@@ -194,5 +190,5 @@ def test_setting_the_clock_back_by_a_year_does_not_make_retention_delete_unexpir
     recording.new_timeline(recording.source, is_restored=False)
     for _ in range(3):
         recording.second((b"k", b"v"))
-    apply_retention(recording.storage, NOON + 20 * SECOND, 0, in_process(recording), current_time=NOON + 40 * SECOND)
+    apply_retention(recording.storage, NOON + 20 * SECOND, 0, recording.build_base, current_time=NOON + 40 * SECOND)
     assert revision_at(Archive(recording.storage), NOON + 25 * SECOND)[:2] == (27, 1)

@@ -7,17 +7,12 @@ from pyetcd.backup.recording.retention import apply_retention
 from pyetcd.backup.time_format import format_time
 from pyetcd.backup.time_to_revision import revision_at
 
-from pyetcd.cli.backup.build_base_snapshot import build_snapshot
-from tests.backup.recorded import NOON, Recording, Source
+from tests.backup.recorded import NOON, record_five_seconds
 
 
 @pytest.fixture
 def recording(tmp_path):
-    """Return a backup in which revision N + 1 was written N seconds after NOON, up to second 5."""
-    made = Recording(Source(), tmp_path / "archive")
-    for number in range(5):
-        made.second((b"a", b"%d" % number))
-    return made
+    return record_five_seconds(tmp_path / "archive")
 
 
 def interrupt(recording, cause, seconds=3):
@@ -32,10 +27,7 @@ def interrupt(recording, cause, seconds=3):
 
 
 def expire(recording, cutoff):
-    def build(base, target):
-        return build_snapshot(recording.storage, base.timeline, base.revision, base.timestamp, target)
-
-    apply_retention(recording.storage, cutoff, 0, build)
+    apply_retention(recording.storage, cutoff, 0, recording.build_base)
     return Archive(recording.storage)
 
 
