@@ -3,7 +3,7 @@
 import asyncio
 from contextlib import suppress
 
-from pyetcd.client import LeaseLost, LeaseNotFound, NotAcquired, Unavailable, put
+from pyetcd.client import LeaseLost, LeaseNotFound, NotAcquired, OutcomeUnknown, Unavailable, put
 from pyetcd.state.lease.lease import LeaseState
 from tests.simulation.clock import Violation
 from tests.simulation.python_client.programs import Program, require_in_order
@@ -168,7 +168,11 @@ class LeasedKey(Program):
             with suppress(LeaseNotFound, Unavailable):
                 async with self._client.lease(self._ttl) as lease:
                     self._check(lease)
-                    await self._client.put(SESSION, "", lease=lease)
+                    try:
+                        await self._client.put(SESSION, "", lease=lease)
+                    except OutcomeUnknown:  # The client does not retry this write, so it has not paused either.
+                        await asyncio.sleep(0.1)
+                        continue
                     self._lease = lease
                     while not lease.lost.is_set():
                         self._check(lease)

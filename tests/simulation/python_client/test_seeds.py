@@ -60,3 +60,8 @@ def test_simultaneous_logins_at_two_members_after_a_pause_are_accepted():
 @LONG
 def test_transaction_that_is_pending_while_its_member_has_no_leader_is_sent_only_once():
     assert "change_leader" in "".join(run_seed(100222, 3))
+
+
+@LONG
+def test_programs_stay_below_the_request_limit_when_every_put_loses_its_response():
+    assert "lose_responses" in "".join(run_seed(100250, 1))
