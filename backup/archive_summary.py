@@ -8,12 +8,20 @@ from .archive import Archive
 from .gaps import Gap, find_gaps
 from .restorable_ranges import RestorableRange
 from .time_format import ceil_to_second, format_time, format_utc_time
+from .time_to_revision import end_of_leading_gap
+
+
+def _ranges(archive: Archive) -> list[RestorableRange]:
+    ranges = archive.catalog.restorable_ranges()
+    if start := end_of_leading_gap(archive):
+        ranges[0] = ranges[0]._replace(since=start)
+    return ranges
 
 
 def as_dict(archive: Archive) -> dict[str, Any]:
     """Return the summary for JSON output. Times are in UTC."""
     catalog = archive.catalog
-    ranges = catalog.restorable_ranges()
+    ranges = _ranges(archive)
     return {
         "bytes": sum(archive.sizes.values()),
         "safe_until": format_utc_time(ranges[-1].until) if ranges else None,
@@ -35,7 +43,7 @@ def _as_dict(span: RestorableRange | Gap) -> dict[str, Any]:
 def as_text(archive: Archive) -> str:
     """Return a table of the restorable ranges and the gaps, in time order."""
     catalog = archive.catalog
-    spans: list[RestorableRange | Gap] = [*catalog.restorable_ranges(), *find_gaps(catalog)]
+    spans: list[RestorableRange | Gap] = [*_ranges(archive), *find_gaps(catalog)]
     has_timelines = len({span.timeline for span in spans}) > 1
     rows = [_row(span, has_timelines) for span in sorted(spans, key=_sort_key)]
     return "\n".join([_line("FROM", "UNTIL", ""), *rows])

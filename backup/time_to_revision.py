@@ -22,7 +22,7 @@ from typing import NamedTuple
 from pyetcd.pb.backup_pb2 import ArchiveBlock
 
 from .archive import Archive
-from .errors import NotRestorable
+from .errors import BackupError, NotRestorable
 from .file_names import ChangeFile
 from .time_format import ceil_to_second, format_time
 
@@ -118,12 +118,33 @@ def revision_at(archive: Archive, timestamp: int) -> ResolvedRevision:
     last_missing = next((run[0].first - 1 for run in archive.catalog.runs[1:] if found in run), 0)
     index = TimeIndex(marks, read_arrivals(blocks), last_missing)
     # After a restore of the source, the first mark has revision 0, which means that the revision is unknown.
-    if not (revision := index.revision_at(timestamp)):
-        before, after = index.nearest(timestamp)
-        if not last_missing and index.revision_at(before) == 0:  # Retention has deleted the earlier timeline.
-            raise _too_early_error(timestamp, after)
-        raise _gap_error(timestamp, before, after)
+    revision = index.revision_at(timestamp) or 0
+    is_before_archive = revision < files[0].first - 1 and found in archive.catalog.runs[0]
+    if is_before_archive and timestamp < (start := end_of_leading_gap(archive)):
+        raise _too_early_error(timestamp, start)
+    if not revision:
+        raise _gap_error(timestamp, *index.nearest(timestamp))
     return ResolvedRevision(revision, found.timeline, timestamp)
+
+
+def end_of_leading_gap(archive: Archive) -> int:
+    """Return the first restorable time if the oldest change file starts before a gap. Otherwise, return 0.
+
+    File names do not show such a gap, because retention has deleted the files before it.
+    """
+    catalog = archive.catalog
+    if not catalog.runs or not (ranges := catalog.restorable_ranges()):
+        return 0
+    span, run = ranges[0], catalog.runs[0]
+    if (span.timeline, span.since) != (run[0].timeline, run[0].since):
+        return 0
+    files = [run[0], *(each for each in run[1:] if each.until > span.since)]
+    marks = (mark for each in files for _, block in archive.read_blocks(each) for mark in read_marks([block]))
+    try:
+        start = next((mark.timestamp for mark in marks if mark.revision >= span.first), span.until)
+    except (BackupError, OSError):  # An unreadable file must not hide the rest of the archive.
+        return 0
+    return start if start > span.since else 0
 
 
 def _timeline_at(archive: Archive, timestamp: int) -> _Timeline:
@@ -142,7 +163,7 @@ def _timeline_at(archive: Archive, timestamp: int) -> _Timeline:
     ]
     covering = [each for each in timelines if each.since <= timestamp <= each.until]
     if not covering:
-        raise _out_of_range_error(timelines, timestamp)
+        raise _out_of_range_error(archive, timelines, timestamp)
     if len(covering) > 1 and covering[-1].since == timestamp == covering[-2].until:
         covering.pop()
     *earlier, chosen = covering
@@ -191,7 +212,7 @@ def _blocks_around(archive: Archive, files: list[ChangeFile], timestamp: int) ->
     ]
 
 
-def _out_of_range_error(timelines: list[_Timeline], timestamp: int) -> NotRestorable:
+def _out_of_range_error(archive: Archive, timelines: list[_Timeline], timestamp: int) -> NotRestorable:
     prefix = f"cannot restore to {format_time(timestamp)}: the archive"
     before = [each.until for each in timelines if each.until < timestamp]
     after = [each.since for each in timelines if each.since > timestamp]
@@ -200,12 +221,13 @@ def _out_of_range_error(timelines: list[_Timeline], timestamp: int) -> NotRestor
     if timestamp > timelines[-1].until:
         return NotRestorable(f"{prefix} ends at {format_time(timelines[-1].until)}. Use an earlier time or --at latest")
     if not before:
-        return _too_early_error(timestamp, ceil_to_second(min(after)))
+        return _too_early_error(timestamp, min([end_of_leading_gap(archive) or after[0], *after[1:]]))
     return _gap_error(timestamp, max(before) // 1000 * 1000, ceil_to_second(min(after)))
 
 
 def _too_early_error(timestamp: int, start: int) -> NotRestorable:
-    return NotRestorable(f"cannot restore to {format_time(timestamp)}: the archive begins at {format_time(start)}")
+    begin = format_time(ceil_to_second(start))
+    return NotRestorable(f"cannot restore to {format_time(timestamp)}: the archive begins at {begin}")
 
 
 def _gap_error(timestamp: int, before: int, after: int) -> NotRestorable:
