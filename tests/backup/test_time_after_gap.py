@@ -59,6 +59,7 @@ def expire_into_gap(recording, cause, seconds):
     start = recording.source.now
     recording.second((b"c", b"2"))
     archive = expire(recording, NOON + 6000)
+    assert {each.timeline for each in archive.catalog.changes} == {2 if cause == "restore" else 1}
     assert archive.catalog.changes[0].first == 10
     return archive, start
 
@@ -111,5 +112,6 @@ def test_earliest_listed_time_stays_restorable_if_a_change_arrived_after_its_pol
     for number in range(2):
         recording.second((b"b", b"%d" % number))
     archive = expire(recording, NOON + 6000)
+    assert archive.catalog.restorable_ranges()[0].since == NOON + 6000
     assert listed_start(archive) == format_utc_time(NOON + 6000)
     assert [revision_at(archive, NOON + each).revision for each in (6000, 7000)] == [6, 8]
