@@ -26,10 +26,8 @@
 #+  make links               Link the tool packages into pyetcd/ for editors and mypy. Other targets also do this.
 #+  make clean               Delete the virtual environment and all build output.
 #+  Benchmarks:
-#+  make bench               Compare a single node with etcd (about 30 minutes).
-#+                             Example: BENCH="--only put --quick"
-#+  make bench-cluster       Compare a three-node cluster with etcd.
-#+                             Example: BENCH="--runs 1"
+#+  make bench               Compare pyetcd with etcd and other peers, and update the benchmarks page (20 minutes).
+#+                             Example: BENCH="--only requests cluster"
 #+  make bench-before        Compare CPU usage with an earlier version of pyetcd.
 #+                             Example: BENCH="../earlier/.venv/bin/pyetcd"
 #+  make micro               Run CPU microbenchmarks of the codec, store, watch hub and HTTP/2.
@@ -213,15 +211,11 @@ images:
 peers: $(PEERS)/.built
 
 bench: $(VENV)/.installed-test bytecode $(PEERS)/.built bench-tools
-	$(BIN)/python -m tests.bench.side_by_side $(BENCH)
+	$(BIN)/python -m tests.bench $(BENCH)
 
-.PHONY: bench-before bench-cluster
+.PHONY: bench-before
 bench-before: $(VENV)/.installed-test bytecode $(PEERS)/.built bench-tools
 	$(BIN)/python -m tests.bench.regression $(BENCH)
-
-bench-cluster: $(VENV)/.installed-test bytecode $(PEERS)/.built bench-tools
-	@mkdir -p build
-	$(BIN)/python -m tests.bench.clusters $(BENCH)
 
 micro: $(VENV)/.installed-test
 	$(BIN)/python -m pytest -p no:cacheprovider tests/bench --benchmark-only \

@@ -28,7 +28,7 @@ MAX_DELAY: Final = 0.003
 
 The wait must cover a client's round trip, including the time that the followers spend on a notification. Otherwise, one
 separate notification causes all later notifications to be separate too. With this value, a single client's put takes
-1.18 times as long as with etcd. With 0.001, the ratio is 1.35 (`make bench-cluster`).
+1.18 times as long as with etcd. With 0.001, the ratio is 1.35 (`make bench`).
 """
 _KEYS: Final = frozenset(("put", "txn", "delete_range"))
 _MAX_SEQUENTIAL_ENTRIES: Final = 8

@@ -1,57 +1,45 @@
 """Measure the server CPU time of everyday workloads other than single puts and gets.
 
-The workloads run in order on one server. The first workload writes every key twice in scattered order, with 1 kB
-values, and the later workloads read that history. Run ``python -m tests.bench.everyday`` to compare pyetcd with etcd.
+The workloads run in order on one server of each contestant. The first workload writes every key twice in scattered
+order, with 1 kB values, and the later workloads read that history.
 """
 
-from __future__ import annotations
-
-import argparse
 import http.client
 import random
-import shlex
-import tempfile
-from collections.abc import Callable
-from contextlib import closing
+from collections.abc import Callable, Sequence
+from contextlib import ExitStack, closing
 from pathlib import Path
 
 import grpc
 
 from pyetcd.pb import rpc_pb2 as rpc
-from tests.bench.measure import cpu_seconds, settle
-from tests.bench.tools import benchmark
-from tests.servers import UPSTREAM_ETCD, Server, command_under_test, etcdctl
+from tests.bench.rounds import Commands, Rows, load_servers
+from tests.bench.side_by_side import serving
+from tests.bench.tools import Load, benchmark
+from tests.servers import etcdctl
 
 PREFIX, PREFIX_END = b"/everyday/", b"/everyday0"
+KEYS = 100_000
 VALUE_BYTES = 1000
 TXN_PUTS = 100
 PAGE_KEYS = 1000
+WATCHED_REVISIONS = 200
 TIMEOUT = 300
+CHANNEL_OPTIONS = [("grpc.max_receive_message_length", -1), ("grpc.enable_http_proxy", 0)]
 
 
 class Workloads:
-    """The workloads for one running server. ``write_keys`` must run first."""
+    """The requests to one running server."""
 
     def __init__(self, endpoint: str, channel: grpc.Channel, scratch: Path, keys: int) -> None:
         self.endpoint = endpoint
         self.channel = channel
         self.scratch = scratch
         self.keys = [PREFIX + b"%09d" % number for number in range(keys)]
-        self.old_revision = 0  # At this revision, every key has its first value.
         self.revision = 0
 
     def call(self, method: str, request) -> bytes:
         return self.channel.unary_unary(f"/etcdserverpb.{method}")(request.SerializeToString(), timeout=TIMEOUT)
-
-    def write_keys(self) -> None:
-        generator = random.Random(1)
-        for _ in range(2):
-            self.old_revision = self.revision
-            keys = generator.sample(self.keys, len(self.keys))
-            for at in range(0, len(keys), TXN_PUTS):
-                puts = [{"key": key, "value": generator.randbytes(VALUE_BYTES)} for key in keys[at : at + TXN_PUTS]]
-                response = self.call("KV/Txn", rpc.TxnRequest(success=[{"request_put": put} for put in puts]))
-                self.revision = rpc.TxnResponse.FromString(response).header.revision
 
     def watch(self, expected: int, **options) -> None:
         request = rpc.WatchRequest(create_request=options).SerializeToString()
@@ -62,104 +50,114 @@ class Workloads:
         stream.cancel()
         assert received == expected
 
-    def watch_key(self) -> None:
-        for key in self.keys[:3]:
-            self.watch(2, key=key, start_revision=1)
-
-    def watch_prefix(self) -> None:
-        self.watch(len(self.keys), key=PREFIX, range_end=PREFIX_END, start_revision=self.old_revision + 1, prev_kv=True)
-
     def list_keys(self, expected: int, **options) -> None:
         response = rpc.RangeResponse.FromString(self.call("KV/Range", rpc.RangeRequest(**options)))
         assert len(response.kvs) == expected
 
-    def list_old_revision(self) -> None:
-        for at in range(0, len(self.keys), PAGE_KEYS):
+
+class History(Workloads):
+    """Each workload gets the number of the round, and returns the number of its operations."""
+
+    def __init__(self, endpoint: str, channel: grpc.Channel, scratch: Path, rounds: int) -> None:
+        super().__init__(endpoint, channel, scratch, KEYS)
+        self.rounds = rounds
+        self.random = random.Random(1)
+        self.writes = [key for _ in range(2) for key in self.random.sample(self.keys, KEYS)]
+        self.old_revision = 1 + KEYS // TXN_PUTS  # At this revision, every key has its first value.
+
+    def share[T](self, items: Sequence[T], number: int) -> Sequence[T]:
+        return items[len(items) * number // self.rounds : len(items) * (number + 1) // self.rounds]
+
+    def write_keys(self, number: int) -> int:
+        starts = self.share(range(0, len(self.writes), TXN_PUTS), number)
+        for at in starts:
+            puts = [
+                {"key": key, "value": self.random.randbytes(VALUE_BYTES)} for key in self.writes[at : at + TXN_PUTS]
+            ]
+            response = self.call("KV/Txn", rpc.TxnRequest(success=[{"request_put": put} for put in puts]))
+            self.revision = rpc.TxnResponse.FromString(response).header.revision
+        return len(starts)
+
+    def read_keys(self, _: int) -> int:
+        for _ in range(100):
+            gets = [{"request_range": {"key": key}} for key in self.random.sample(self.keys, TXN_PUTS)]
+            assert len(self.call("KV/Txn", rpc.TxnRequest(success=gets))) > TXN_PUTS * VALUE_BYTES
+        return 100
+
+    def watch_key(self, number: int) -> int:
+        self.watch(2, key=self.keys[number], start_revision=1)
+        return 1
+
+    def watch_prefix(self, _: int, prev_kv: bool = False) -> int:
+        start = self.revision - WATCHED_REVISIONS + 1
+        self.watch(
+            WATCHED_REVISIONS * TXN_PUTS, key=PREFIX, range_end=PREFIX_END, start_revision=start, prev_kv=prev_kv
+        )
+        return 1
+
+    def list_old_revision(self, number: int) -> int:
+        starts = self.share(range(0, KEYS, PAGE_KEYS), number)
+        for at in starts:
             page = self.keys[at : at + PAGE_KEYS]
             self.list_keys(len(page), key=page[0], range_end=page[-1] + b"\0", revision=self.old_revision)
+        return len(starts)
 
-    def list_keys_only(self) -> None:
-        for _ in range(5):
-            self.list_keys(len(self.keys), key=PREFIX, range_end=PREFIX_END, keys_only=True)
+    def list_keys_only(self, _: int) -> int:
+        self.list_keys(KEYS, key=PREFIX, range_end=PREFIX_END, keys_only=True)
+        return 1
 
-    def hash_kv(self) -> None:
-        for age in range(3):
-            self.call("Maintenance/HashKV", rpc.HashKVRequest(revision=self.revision - age))
+    def hash_kv(self, number: int) -> int:
+        self.call("Maintenance/HashKV", rpc.HashKVRequest(revision=self.revision - number))
+        return 1
 
-    def save_snapshot(self) -> None:
+    def save_snapshot(self, _: int) -> int:
         etcdctl(self.endpoint, "snapshot", "save", str(self.scratch / "snapshot.db")).check_returncode()
+        return 1
 
-    def compact(self) -> None:
-        self.call("KV/Compact", rpc.CompactionRequest(revision=self.revision, physical=True))
+    def compact(self, number: int) -> int:
+        revision = self.share(range(self.old_revision + 1, self.revision + 1), number)[-1]
+        self.call("KV/Compact", rpc.CompactionRequest(revision=revision, physical=True))
+        return 1
 
-    def run_benchmark(self, arguments: str) -> None:
-        total = max(len(self.keys) // 10, 100)
-        benchmark(self.endpoint, f"--clients=50 --conns=5 {arguments} --total={total}", total)
+    def put_large_values(self, _: int) -> int:
+        for number in range(40):
+            self.call("KV/Put", rpc.PutRequest(key=b"large/%d" % number, value=self.random.randbytes(512 << 10)))
+        return 40
 
-    def txn_put(self) -> None:
-        self.run_benchmark("txn-put --txn-ops=8 --key-space-size=10000")
+    def stm(self, _: int) -> int:
+        return benchmark(self.endpoint, "--clients=50 --conns=5 stm --keys=10000 --total=1000", 1000).ops
 
-    def stm(self) -> None:
-        self.run_benchmark("stm --keys=10000")
-
-    def scrape_metrics(self) -> None:
+    def scrape_metrics(self, _: int) -> int:
         with closing(http.client.HTTPConnection(self.endpoint, timeout=TIMEOUT)) as connection:
-            for _ in range(100):
+            for _ in range(15):
                 connection.request("GET", "/metrics")
                 assert b"etcd_server_has_leader 1" in connection.getresponse().read()
+        return 15
 
 
-WORKLOADS: dict[str, Callable[[Workloads], None]] = {
-    "Transactions with 100 puts": Workloads.write_keys,
-    "Watch of one key from revision 1": Workloads.watch_key,
-    "Watch of a prefix from an old revision, with prev_kv": Workloads.watch_prefix,
-    "Lists of 1,000 keys at an old revision": Workloads.list_old_revision,
-    "Keys-only list": Workloads.list_keys_only,
-    "HashKV at three recent revisions": Workloads.hash_kv,
-    "Snapshot save": Workloads.save_snapshot,
-    "Compaction": Workloads.compact,
-    "Transactions with 8 puts": Workloads.txn_put,
-    "Read-modify-write transactions (STM)": Workloads.stm,
-    "Metrics scrape": Workloads.scrape_metrics,
+WORKLOADS: dict[str, Callable[[History, int], int]] = {
+    "Transaction with 100 puts": History.write_keys,
+    "Transaction with 100 gets": History.read_keys,
+    "Watch of one key from revision 1": History.watch_key,
+    "Watch of 20,000 past events": History.watch_prefix,
+    "Watch of 20,000 past events, with prev_kv": lambda history, number: history.watch_prefix(number, prev_kv=True),
+    "List of 1,000 keys at an old revision": History.list_old_revision,
+    "Keys-only list of all keys": History.list_keys_only,
+    "HashKV": History.hash_kv,
+    "Snapshot save": History.save_snapshot,
+    "Compaction": History.compact,
+    "Put of 512 KiB": History.put_large_values,
+    "Read-modify-write transaction (STM)": History.stm,
+    "Metrics scrape": History.scrape_metrics,
 }
 
 
-def measure(program: str, keys: int = 100_000, only: str = "") -> dict[str, float]:
-    """Start the server ``program``, and return its CPU seconds for each workload whose title contains ``only``."""
-    chosen = [title for title in WORKLOADS if only.lower() in title.lower()]
-    seconds: dict[str, float] = {}
-    if not chosen:
-        return seconds
-    with tempfile.TemporaryDirectory() as scratch:
-        command = [program] if Path(program).exists() else shlex.split(program)
-        server = Server(command, Path(scratch), ["--quota-backend-bytes=8589934592"])
-        server.start()
-        try:
-            options = [("grpc.max_receive_message_length", -1), ("grpc.enable_http_proxy", 0)]
-            with grpc.insecure_channel(server.endpoint, options) as channel:
-                workloads = Workloads(server.endpoint, channel, Path(scratch), keys)
-                for title, run in WORKLOADS.items():
-                    if title in chosen or run is Workloads.write_keys:
-                        before = cpu_seconds(server.pid)
-                        run(workloads)
-                        settle(server.pid)
-                        seconds[title] = cpu_seconds(server.pid) - before
-        finally:
-            server.stop()
-    return {title: seconds[title] for title in chosen}
-
-
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--server", default=shlex.join(command_under_test()), help="Measure this pyetcd program.")
-    parser.add_argument("--keys", type=int, default=100_000, help="Write this many keys (default: 100,000).")
-    parser.add_argument("--only", default="", help="Measure only the workloads whose title contains this text.")
-    options = parser.parse_args()
-    etcd, pyetcd = (measure(program, options.keys, options.only) for program in (UPSTREAM_ETCD[0], options.server))
-    print(f"{'Server CPU seconds':54}{'etcd':>8}{'pyetcd':>8}{'Ratio':>8}")
-    for title in etcd:
-        print(f"{title:54}{etcd[title]:8.3f}{pyetcd[title]:8.3f}{pyetcd[title] / etcd[title]:8.2f}")
-
-
-if __name__ == "__main__":
-    main()
+def history(commands: Commands, rounds: int) -> Rows:
+    with serving(commands, ["--quota-backend-bytes=8589934592"]) as servers, ExitStack() as stack:
+        pids, histories = {}, {}
+        for name, server in servers.items():
+            channel = stack.enter_context(grpc.insecure_channel(server.endpoint, CHANNEL_OPTIONS))
+            pids[name], histories[name] = [server.pid], History(server.endpoint, channel, server.folder, rounds)
+        for title, run in WORKLOADS.items():
+            cpu, _ = load_servers(pids, rounds, lambda name, number, run=run: Load(run(histories[name], number), 0))
+            yield f"{title} (ms)", {name: [each / 1000 for each in samples] for name, samples in cpu.items()}

@@ -14,10 +14,12 @@ import grpc
 from pyetcd.pb import rpc_pb2
 from tests.bench import measure, messages
 from tests.bench.million_keys import measure_latency
+from tests.bench.rounds import Commands, Rows, alternate_rows
+from tests.bench.side_by_side import serving
 from tests.bench.tools import load
 from tests.servers import Server, etcdctl
 
-SIZES = (8_000_000_000,)  # the bytes of all values, including old revisions
+SIZE = 8_000_000_000  # the bytes of all values, including old revisions
 FLAGS = ("--quota-backend-bytes=34359738368",)
 VALUE_BYTES = 4000
 PAGE_KEYS = 500
@@ -40,7 +42,7 @@ def measure_database(server: Server, size: int) -> dict[str, float | None]:
     def cpu_time(name: str) -> Iterator[None]:
         meter = measure.Meter(server.pid)
         yield
-        found[name] = meter.stop().server_cpu
+        found[name] = meter.stop()
 
     keys = size // VALUE_BYTES * 4 // 5
     with cpu_time("load"):
@@ -61,6 +63,14 @@ def measure_database(server: Server, size: int) -> dict[str, float | None]:
         arguments = ("compaction", "--physical", "--command-timeout=900s", str(revision))
         etcdctl(server.endpoint, *arguments, timeout=900).check_returncode()
     return found
+
+
+def large(commands: Commands, _: int) -> Rows:
+    def on_new_server(name: str) -> dict[str, float]:
+        with serving({name: commands[name]}, FLAGS) as servers:
+            return {MEASUREMENTS[key]: value for key, value in measure_database(servers[name], SIZE).items()}
+
+    return alternate_rows(commands, 1, on_new_server)
 
 
 def _list_all(channel: grpc.Channel, keys: int) -> int:

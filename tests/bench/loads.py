@@ -12,6 +12,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable
 from dataclasses import dataclass
+from uuid import uuid4
 
 from tests.bench import messages
 from tests.bench.tls import over_tls, with_tls
@@ -23,18 +24,12 @@ HUNDRED = "--clients=100 --conns=10"
 
 @dataclass(frozen=True)
 class Row:
-    """One workload. ``run(server, total)`` performs about ``total`` operations. Goals are ratios of pyetcd to etcd."""
+    """One workload. ``run(server, total)`` performs about ``total`` operations."""
 
     name: str
     work: str
     run: Callable[[Server, int], Load]
     total: int
-    cpu_goal: float | None = None
-    rate_goal: float | None = None
-    p50_goal: float | None = None
-    unit: str = "call"
-    adapt: bool = False
-    """Whether to raise the operation count until a run takes a second, because one server may be far faster."""
 
 
 @dataclass(frozen=True)
@@ -99,7 +94,8 @@ def with_busy_cpus(run: Callable[[Server, int], Load]) -> Callable[[Server, int]
 
 
 def kubernetes_txn(server: Server, total: int) -> Load:
-    return load(server.endpoint, f"txn {HUNDRED} --total={total} --keys=10000 --stale=20")
+    """Each run has new keys, because the clients would not know the revisions of earlier keys."""
+    return load(server.endpoint, f"txn {HUNDRED} --total={total} --keys=1000 --prefix=/registry/{uuid4().hex[:8]}/")
 
 
 def h2load_of(method: str, message: bytes) -> Callable[[Server, int], Load]:
@@ -115,24 +111,24 @@ SETTINGS: tuple[Setting, ...] = (
     Setting(
         "put-100",
         (Row("put-100", "Put, 256 B, distinct keys, 100 clients on 10 connections", etcd_benchmark(f"{HUNDRED} {PUT}"),
-             40000, 0.6, 1.2),),
+             40000),),
     ),
     Setting(
         "put-100c",
         (Row("put-100c", "Put, 256 B, distinct keys, 100 clients on 100 connections",
-             etcd_benchmark(f"--clients=100 --conns=100 {PUT}"), 40000, 0.6, 1.2),),
+             etcd_benchmark(f"--clients=100 --conns=100 {PUT}"), 40000),),
     ),
     Setting(
         "put-1",
-        (Row("put-1", "Put, 1 client", etcd_benchmark(f"--clients=1 --conns=1 {PUT}"), 3000, 1.0, None, 1.1),),
+        (Row("put-1", "Put, 1 client", etcd_benchmark(f"--clients=1 --conns=1 {PUT}"), 3000),),
     ),
     Setting(
         "range",
         (
             Row("range-l", "Linearizable read of one key, 100 clients on 10 connections",
-                etcd_benchmark(f"{HUNDRED} range foo --consistency=l --total={{total}}"), 60000, 0.6, 1.2),
+                etcd_benchmark(f"{HUNDRED} range foo --consistency=l --total={{total}}"), 60000),
             Row("range-s", "Serializable read of one key, 100 clients on 10 connections",
-                etcd_benchmark(f"{HUNDRED} range foo --consistency=s --total={{total}}"), 60000, 0.6, 1.2),
+                etcd_benchmark(f"{HUNDRED} range foo --consistency=s --total={{total}}"), 60000),
         ),
         prepare=put_foo,
     ),
@@ -140,15 +136,15 @@ SETTINGS: tuple[Setting, ...] = (
         "tls",
         (
             Row("tls-put-100", "Put over TLS, 256 B, distinct keys, 100 clients on 10 connections",
-                over_tls(f"{HUNDRED} {PUT}"), 40000, 0.6, 1.2),
+                over_tls(f"{HUNDRED} {PUT}"), 40000),
             Row("tls-put-100c", "Put over TLS, 256 B, distinct keys, 100 clients on 100 connections",
-                over_tls(f"--clients=100 --conns=100 {PUT}"), 40000, 0.6, 1.2),
+                over_tls(f"--clients=100 --conns=100 {PUT}"), 40000),
             Row("tls-range-l", "Linearizable read of one key over TLS, 100 clients on 10 connections",
-                over_tls(f"{HUNDRED} range foo --consistency=l --total={{total}}"), 60000, 0.6, 1.2),
+                over_tls(f"{HUNDRED} range foo --consistency=l --total={{total}}"), 60000),
             Row("tls-range-100c", "Linearizable read of one key over TLS, 100 clients on 100 connections",
-                over_tls("--clients=100 --conns=100 range foo --consistency=l --total={total}"), 60000, 0.6, 1.2),
+                over_tls("--clients=100 --conns=100 range foo --consistency=l --total={total}"), 60000),
             Row("plain-range-100c", "Linearizable read of one key without TLS, 100 clients on 100 connections",
-                etcd_benchmark("--clients=100 --conns=100 range foo --consistency=l --total={total}"), 60000, 0.6, 1.2),
+                etcd_benchmark("--clients=100 --conns=100 range foo --consistency=l --total={total}"), 60000),
         ),
         prepare=put_foo,
         configure=with_tls,
@@ -157,40 +153,40 @@ SETTINGS: tuple[Setting, ...] = (
         "lists",
         (
             Row("list-1000", "Range of 1,000 keys", etcd_benchmark(
-                "--clients=10 --conns=2 range list1/ list10 --consistency=s --total={total}"), 2000, 0.4, 2.0),
+                "--clients=10 --conns=2 range list1/ list10 --consistency=s --total={total}"), 2000),
             Row("list-10000", "Range of 10,000 keys", etcd_benchmark(
-                "--clients=10 --conns=2 range list2/ list20 --consistency=s --total={total}"), 200, 0.4, 2.0),
+                "--clients=10 --conns=2 range list2/ list20 --consistency=s --total={total}"), 200),
         ),
         prepare=lists,
     ),
     Setting(
         "txn",
         (Row("txn-k8s", "Kubernetes transaction (compare the revision, then put or get), 100 clients on 10 connections",
-             kubernetes_txn, 40000, 0.6, 1.2),),
+             kubernetes_txn, 40000),),
     ),
     Setting(
         "fan-out",
         (Row("watch-fan-out", "1 writer, 1,000 watchers of one key on 10 streams", watch_fan_out,
-             200000, 1.0, 1.0, unit="event"),),
+             800000),),
     ),
     Setting(
         "many-keys",
         (Row("watch-many-keys", "1,000 watchers of 1,000 keys", etcd_benchmark(WATCH_MANY, latency=False),
-             20000, 0.7, 1.0, unit="put"),),
+             20000),),
     ),
     Setting(
         "busy",
         tuple(
             Row(f"busy-{writers}", f"Put, {writers} at a time, with a busy loop on each CPU",
                 with_busy_cpus(etcd_benchmark(f"--clients={writers} --conns={writers} {PUT}")),
-                500 * writers, None, 1.1)
+                500 * writers)
             for writers in (1, 2, 4, 8)
         ),
     ),
     Setting(
         "lease",
         (Row("lease-keep-alive", "Lease keep-alive (one stream per request), 100 clients on 10 connections",
-             etcd_benchmark(f"{HUNDRED} lease-keepalive --total={{total}}"), 40000, 0.7, 1.2),),
+             etcd_benchmark(f"{HUNDRED} lease-keepalive --total={{total}}"), 40000),),
     ),
     Setting(
         "h2load",
@@ -202,13 +198,4 @@ SETTINGS: tuple[Setting, ...] = (
         ),
         prepare=put_foo,
     ),
-)  # fmt: skip
-
-MILLION_ROWS = (
-    Row("limit-500", "Range with `limit=500` over 1,000,000 keys",
-        etcd_benchmark("--clients=1 --conns=1 range million/ million0 --consistency=s --limit=500 --total={total}"),
-        20, 0.1, adapt=True),
-    Row("count-million", "Range with `count_only` over 1,000,000 keys",
-        etcd_benchmark("--clients=1 --conns=1 range million/ million0 --consistency=s --count-only --total={total}"),
-        20, 0.01, adapt=True),
 )  # fmt: skip

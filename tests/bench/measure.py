@@ -6,7 +6,6 @@ import os
 import platform
 import time
 from contextlib import suppress
-from dataclasses import dataclass
 from pathlib import Path
 
 TICKS = os.sysconf("SC_CLK_TCK")
@@ -80,13 +79,13 @@ def machine_cpu_seconds() -> float:
     return (user + nice + system + irq + softirq) / TICKS
 
 
-def settle(pid: int, limit: float = 15.0) -> None:
+def settle(*pids: int, limit: float = 15.0) -> None:
     """Wait until deferred work such as a flush has finished, which means less than 5% CPU usage for 0.4 s."""
     deadline = time.monotonic() + limit
     while time.monotonic() < deadline:
-        before = cpu_seconds(pid)
+        before = [cpu_seconds(pid) for pid in pids]
         time.sleep(0.4)
-        if cpu_seconds(pid) - before <= 0.02:
+        if all(cpu_seconds(pid) - seconds <= 0.02 for pid, seconds in zip(pids, before, strict=True)):
             return
 
 
@@ -100,45 +99,16 @@ def wait_for_idle_machine(limit: float, share: float = 0.2) -> None:
             return
 
 
-@dataclass
-class Span:
-    """The CPU usage during an interval, as measured by ``Meter``."""
-
-    server_cpu: float = 0.0
-    load_cpu: float = 0.0
-    others: float = 0.0
-    """The average number of CPUs that all other processes used."""
-
-
 class Meter:
-    """Measures the CPU time of the server, the load generator and other processes during one run.
-
-    Work that the server defers until after the run counts toward that run.
-    """
+    """Measures the CPU time of a server, or of all members of a cluster, including the work that they defer."""
 
     def __init__(self, *pids: int) -> None:
-        """Start measuring. ``pids`` are the PIDs of the server or of all cluster members."""
         self.pids = pids
-        self.server = self._server_seconds()
-        self.load = _children()
-        self.machine = machine_cpu_seconds()
-        self.begun = time.monotonic()
+        self.before = sum(map(cpu_seconds, pids))
 
-    def stop(self) -> Span:
-        elapsed = time.monotonic() - self.begun
-        load = _children() - self.load
-        others = machine_cpu_seconds() - self.machine - load - (self._server_seconds() - self.server)
-        for pid in self.pids:
-            settle(pid)
-        return Span(self._server_seconds() - self.server, load, max(others / elapsed, 0.0))
-
-    def _server_seconds(self) -> float:
-        return sum(map(cpu_seconds, self.pids))
-
-
-def _children() -> float:
-    times = os.times()
-    return times.children_user + times.children_system
+    def stop(self) -> float:
+        settle(*self.pids)
+        return sum(map(cpu_seconds, self.pids)) - self.before
 
 
 def machine() -> str:

@@ -9,57 +9,49 @@ from __future__ import annotations
 
 import subprocess
 import tempfile
-import time
 from collections.abc import Callable
-from dataclasses import dataclass
 from pathlib import Path
 
 from tests.bench import measure, messages
-from tests.bench.loads import fill
+from tests.bench.loads import etcd_benchmark, fill
+from tests.bench.rounds import OURS, REFERENCE, Commands, Rows, alternate_rows, load_servers
+from tests.bench.side_by_side import serving
 from tests.bench.tools import Load, LoadFailed, h2load_command, in_background, load
 from tests.servers import Server
 from tests.upstream_tools import TOOLS_DIRECTORY
 
 KEYS = 1_000_000
-RESTARTS = 3
+RESTARTS = 5
+STALL_RUNS, STALL_SECONDS = 3, 12
 FLAGS = ("--quota-backend-bytes=8589934592",)
 PACE = "pace --clients=1 --conns=4 --rate=200 --seconds={seconds}"
 
 
-@dataclass
-class Size:
-    """The results for one server: memory usage in bytes, and durations in seconds."""
-
-    fill_seconds: float
-    memory: int
-    rss_restarted: int
-    restart_seconds: float
-    small_cache_memory: int | None
+first_page = etcd_benchmark("--clients=1 --conns=1 range million/ million0 --consistency=s --limit=500 --total={total}")
 
 
-def small_cache_memory(server: Server) -> int:
+def restart(server: Server) -> dict[str, float]:
     server.stop()
-    flags = server.flags
-    server.flags = (*flags, "--value-cache-bytes=32MiB")
-    server.start(timeout=120)
-    server.flags = flags
+    seconds = server.start()
     measure.settle(server.pid)
-    return measure.anonymous_bytes(server.pid)
+    return {
+        "Time to restart (s)": seconds,
+        "Anonymous memory after a restart (MiB)": measure.anonymous_bytes(server.pid) / 2**20,
+        "RSS after a restart, including file pages (MiB)": measure.rss_bytes(server.pid) / 2**20,
+    }
 
 
-def measure_size(server: Server, keys: int, *, has_value_cache: bool) -> Size:
-    started_at = time.monotonic()
-    fill("million/", keys)(server)
-    elapsed = time.monotonic() - started_at
-    measure.settle(server.pid)
-    small = small_cache_memory(server) if has_value_cache else None
-    restarts = []
-    for _ in range(RESTARTS):
-        server.stop()
-        restarts.append(server.start(timeout=120))
-    measure.settle(server.pid)
-    memory = measure.anonymous_bytes(server.pid)
-    return Size(elapsed, memory, measure.rss_bytes(server.pid), sorted(restarts)[RESTARTS // 2], small)
+def million(commands: Commands, rounds: int) -> Rows:
+    with serving({name: commands[name] for name in (REFERENCE, OURS)}, FLAGS) as servers:
+        for server in servers.values():
+            fill("million/", KEYS)(server)
+        yield from alternate_rows(servers, min(rounds, RESTARTS), lambda name: restart(servers[name]))
+        pids = {name: [server.pid] for name, server in servers.items()}
+        cpu, _ = load_servers(pids, rounds, lambda name, _: first_page(servers[name], 10))
+        yield "First 500 keys, with the total count (µs)", cpu
+        servers[OURS].flags = (*FLAGS, "--value-cache-bytes=32MiB")
+        title = "Anonymous memory after a restart (MiB)"
+        yield "Anonymous memory with a value cache of 32 MiB (MiB)", {OURS: [restart(servers[OURS])[title]]}
 
 
 def measure_latency(server: Server, seconds: float, flags: str = "") -> Load:
@@ -96,7 +88,7 @@ def delete(server: Server, seconds: float) -> Load:
         except LoadFailed as error:
             if "request timed out" not in str(error):
                 raise
-            return Load(0, 0.0)  # etcd can be unresponsive for more than seven seconds
+            return Load(0, 0.0, p99=7000)  # A lower bound: the request timeout has passed.
 
 
 def flush(server: Server, seconds: float) -> Load:
@@ -107,24 +99,29 @@ def flush(server: Server, seconds: float) -> Load:
         return measure_latency(server, seconds)
 
 
-STALLS: tuple[tuple[str, str, Callable[[Server, float], Load]], ...] = (
-    ("quiet", "None", measure_latency),
-    ("range", "Repeated ranges over a million keys", big_range),
-    ("compaction", "Compaction of a million old revisions", compaction),
-    ("flush", "1,000 puts of 16 KiB per second, with flushes to disk", flush),
-    ("delete", "Deletion of a million keys", delete),
-)
+STALLS: dict[str, Callable[[Server, float], Load]] = {
+    "no other work": measure_latency,
+    "repeated ranges over a million keys": big_range,
+    "a compaction of a million old revisions": compaction,
+    "1,000 puts of 16 KiB per second": flush,
+    "the deletion of a million keys": delete,
+}
 
 
-def measure_stalls(server: Server, keys: int, seconds: float, idle_timeout: float) -> dict[str, Load]:
-    fill("million/", keys)(server)
-    server.stop()
-    server.start(timeout=120)
-    fill("million/", keys)(server)  # overwrites every key, so that each has an old revision
-    measure.settle(server.pid)
+def measure_stalls(server: Server) -> dict[str, float]:
+    fill("million/", KEYS)(server)
+    restart(server)
+    fill("million/", KEYS)(server)  # overwrites every key, so that each has an old revision
     found = {}
-    for name, _, during in STALLS:
-        measure.wait_for_idle_machine(idle_timeout)
-        found[name] = during(server, seconds)
+    for title, during in STALLS.items():
         measure.settle(server.pid)
+        found[f"p99 latency during {title} (ms)"] = during(server, STALL_SECONDS).p99
     return found
+
+
+def stalls(commands: Commands, rounds: int) -> Rows:
+    def on_new_server(name: str) -> dict[str, float]:
+        with serving({name: commands[name]}, FLAGS) as servers:
+            return measure_stalls(servers[name])
+
+    return alternate_rows(commands, min(rounds, STALL_RUNS), on_new_server)

@@ -1,74 +1,50 @@
-"""Generate the chart and the single-node tables of docs/concepts/benchmarks.md from saved results."""
+"""Generate the chart and the tables of docs/concepts/benchmarks.md, and compare the results of two runs."""
 
-from __future__ import annotations
-
+from collections.abc import Iterator, Mapping
 from pathlib import Path
-from typing import Any
 
-from tests.bench import large_database, million_keys
+from tests.bench import table
 from tests.bench.chart import ratio_chart
-from tests.bench.table import MIB, Line, comparison
+from tests.bench.rounds import Ratio, Samples
 from tests.doc_pages import rewrite
 
 CHART = "../images/cpu-ratios.svg"
-REQUESTS = {
-    "put-100": "Put",
-    "put-1": "Put from a single client",
-    "range-l": "Linearizable read",
-    "txn-k8s": "Kubernetes transaction",
-    "lease-keep-alive": "Lease renewal",
-    "watch-fan-out": "Watch event, with 1,000 watchers of one key",
-    "list-1000": "List of 1,000 keys",
-    "limit-500": "First 500 of a million keys",
-}
-"""The page's titles for the workloads of loads.py that it shows. `make bench` prints all workloads."""
-SIZES = (
-    ("Memory after a restart (MiB)", "memory", 1 / MIB),
-    ("Memory after a restart with a 32 MiB value cache (MiB)", "small_cache_memory", 1 / MIB),
-    ("RSS after a restart, including file pages (MiB)", "rss_restarted", 1 / MIB),
-    ("Time to restart (s)", "restart_seconds", 1),
-)
+type Results = Mapping[str, Mapping[str, Samples]]
+"""The samples by group, and then by title."""
 
 
-def _requests(results: dict[str, Any], field: str) -> list[Line]:
-    rows = results["rows"]
-    return [Line(title, rows[name]["samples"], field) for name, title in REQUESTS.items() if name in rows]
+def group_table(group: str, rows: Mapping[str, Samples]) -> str:
+    return {"failover": table.distributions, "interfaces": table.interfaces}.get(group, table.servers)(rows)
 
 
-def _operations(results: dict[str, Any]) -> list[Line]:
-    samples = results["everyday"]
-    titles = dict.fromkeys(title for runs in samples.values() for run in runs for title in run)
-    return [Line(title, samples, title, 1000) for title in titles]
+def publish(machine: str, results: Results, page: Path) -> None:
+    rewrite(page, "make bench (machine)", machine)
+    for group, rows in results.items():
+        rewrite(page, f"make bench ({group})", group_table(group, rows))
+    cpu_rows = {**results["requests"], **results["history"]}
+    chart = {title.rpartition(" (")[0]: table.ratios(each) for title, each in cpu_rows.items() if "p99" not in title}
+    (page.parent / CHART).write_text(ratio_chart(chart))
 
 
-def _once(by_side: dict[str, Any]) -> dict[str, list[Any]]:
-    return {side: [sample] for side, sample in by_side.items()}
+def _pairs(earlier: Results, later: Results) -> Iterator[tuple[str, Ratio, Ratio]]:
+    for group, rows in later.items():
+        for title, samples in rows.items():
+            old, new = table.ratios(earlier.get(group, {}).get(title, {})), table.ratios(samples)
+            for build in sorted(old.keys() & new.keys()):
+                yield f"{group}: {title}, {build}", old[build], new[build]
 
 
-def sections(results: dict[str, Any]) -> dict[str, str]:
-    """Return the Markdown of each section that has results."""
-    stalls = [Line(title, results["latency"], name, is_noisy=True) for name, title, _ in million_keys.STALLS]
-    tables = {
-        "requests": [comparison("CPU time per request (µs)", _requests(results, "cpu_us"))],
-        "operations": [comparison("CPU time of the workload (ms)", _operations(results))],
-        "latency": [comparison("p99 latency (ms), by concurrent operation", stalls)],
-        "sizes": [
-            comparison(
-                "A million values of 256 bytes", [Line(title, _once(results["sizes"]), *rest) for title, *rest in SIZES]
-            )
-        ],
-        "large": [
-            comparison(size, [Line(title, _once(found), name) for name, title in large_database.MEASUREMENTS.items()])
-            for size, found in results["large"].items()
-        ],
-    }
-    return {name: "\n".join(filter(None, parts)) for name, parts in tables.items() if any(parts)}
-
-
-def publish(results: dict[str, Any], page: Path) -> None:
-    for name, text in {"machine": results["machine"], **sections(results)}.items():
-        if name != "large":  # A normal run omits this group, so its figures would become outdated.
-            rewrite(page, f"make bench ({name})", text)
-    chart = page.parent / CHART
-    chart.parent.mkdir(exist_ok=True)
-    chart.write_text(ratio_chart(_requests(results, "cpu_us") + _operations(results)))
+def agreement(earlier: Results, later: Results) -> str:
+    """Count the ratios whose median lies in the range of the other run, in both directions, and list the others."""
+    pairs = list(_pairs(earlier, later))
+    others = [
+        (title, *(f"{table.figure(each.median)}: {table.verdict(each)}" for each in (old, new)))
+        for title, old, new in pairs
+        if not (old.includes(new.median) and new.includes(old.median))
+    ]
+    apart = sum(old.high < new.low or new.high < old.low for _, old, new in pairs)
+    summary = (
+        f"For {len(pairs) - len(others)} of {len(pairs)} ratios, each median lies in the range of the other run. "
+        f"The ranges of {apart} do not overlap.\n"
+    )
+    return summary + (table.grid(("Workload", "Earlier run", "This run"), others) if others else "")

@@ -35,7 +35,7 @@ def cpu_per_operation(workload: str, flag: str, scale: float = 1.0) -> float:
             settle(server.pid)
             meter = Meter(server.pid)
             load = row.run(server, int(row.total * scale))
-            seconds = meter.stop().server_cpu
+            seconds = meter.stop()
             server.stop()
         if lost := [message for message in LOSSES if message in server.log_text()]:
             raise RuntimeError(f"the measurement of {workload} is invalid, because the server logged {lost[0]!r}")

@@ -1,26 +1,12 @@
-"""Format benchmark results as Markdown tables, and mark whether each goal is met."""
-
-from __future__ import annotations
+"""Format benchmark results as Markdown tables."""
 
 from collections.abc import Mapping, Sequence
-from statistics import median
-from typing import Any, NamedTuple
+from statistics import mean, median, quantiles
 
-SIDES = ("official", "ours")
-COMPILED = "compiled"  # the mypyc build of pyetcd
-NAMES = {"official": "etcd", "ours": "pyetcd", COMPILED: "pyetcd (mypyc)"}
-MIB = 1 << 20
-Sample = Mapping[str, Any]
+from tests.bench.rounds import COMPILED, OURS, REFERENCE, Ratio, Samples
 
-
-def median_value(samples: Sequence[Sample], field: str) -> float | None:
-    values = [sample[field] for sample in samples if sample.get(field) is not None]
-    return median(values) if values else None
-
-
-def ratio(samples: Mapping[str, Sequence[Sample]], field: str, whose: str = SIDES[1]) -> float | None:
-    official, ours = (median_value(samples.get(side, ()), field) for side in (SIDES[0], whose))
-    return ours / official if ours is not None and official else None
+USUAL = "usual size"
+"""The name of an interface's sample at its usual size. The other samples are from ten times that size."""
 
 
 def figure(value: float | None) -> str:
@@ -34,88 +20,58 @@ def figure(value: float | None) -> str:
     return f"{value:.2f}" if value >= 0.1 else f"{value:.2g}"
 
 
-def pair(samples: Mapping[str, Sequence[Sample]], field: str, scale: float = 1) -> str:
-    """Format the medians for etcd and pyetcd, followed by the median for the mypyc build if it was measured."""
-    sides = (*SIDES, COMPILED) if COMPILED in samples else SIDES
-    values = [median_value(samples.get(side, ()), field) for side in sides]
-    return " / ".join(figure(None if value is None else value * scale) for value in values)
-
-
-def judged(value: float | None, goal: float | None, *, at_least: bool = False) -> str:
-    """Format a ratio with its goal and whether the goal is met, such as `0.41 ≤ 0.6 ✓`."""
-    if goal is None:
-        return figure(value)
-    sign = "≥" if at_least else "≤"
-    if value is None:
-        return f"– ({sign} {goal:g})"
-    met = value >= goal if at_least else value <= goal
-    return f"**{figure(value)}** {sign} {goal:g} {'✓' if met else '✗'}"
-
-
 def grid(head: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
     rule = ["---" if i == 0 else "---:" for i in range(len(head))]
     return "\n".join("| " + " | ".join(cells) + " |" for cells in (head, rule, *rows)) + "\n"
 
 
-def work_table(rows: Mapping[str, Mapping[str, Any]]) -> str:
-    head = (
-        "Workload",
-        "CPU per request (µs)",
-        "Ratio",
-        "Requests per second",
-        "Ratio",
-        "p50 (ms)",
-        "p99 (ms)",
-        "Anonymous memory (MiB)",
-    )
-    lines = []
-    for row in rows.values():
-        samples, goals = row["samples"], row["goals"]
-        p50 = pair(samples, "p50")
-        if goals["p50"] is not None:
-            p50 += f", {judged(ratio(samples, 'p50'), goals['p50'])}"
-        cpu_ratio = judged(ratio(samples, "cpu_us"), goals["cpu"])
-        if COMPILED in samples:
-            cpu_ratio += f" / {figure(ratio(samples, 'cpu_us', COMPILED))}"
-        lines.append(
-            (
-                row["work"] + (f" (CPU per {row['unit']})" if row["unit"] != "call" else ""),
-                pair(samples, "cpu_us"),
-                cpu_ratio,
-                pair(samples, "rate"),
-                judged(ratio(samples, "rate"), goals["rate"], at_least=True),
-                p50,
-                pair(samples, "p99"),
-                pair(samples, "memory", 1 / MIB),
-            )
+def peer(samples: Samples) -> str:
+    return next((name for name in samples if name not in (OURS, COMPILED, USUAL)), "")
+
+
+def ratios(samples: Samples) -> dict[str, Ratio]:
+    """Return the ratio of each build of pyetcd to the peer, if there is one."""
+    theirs = samples.get(peer(samples))
+    return {name: Ratio.of(samples[name], theirs) for name in (OURS, COMPILED) if theirs and name in samples}
+
+
+def verdict(ratio: Ratio | None) -> str:
+    if ratio is None:
+        return "–"
+    center = "level" if ratio.includes(1) else figure(ratio.median)
+    return f"{center} ({figure(ratio.low)}–{figure(ratio.high)})"
+
+
+def servers(rows: Mapping[str, Samples]) -> str:
+    builds = [name for name in (OURS, COMPILED) if any(name in samples for samples in rows.values())]
+    lines = [
+        (
+            title,
+            *(figure(mean(samples[name]) if name in samples else None) for name in (REFERENCE, OURS)),
+            *(verdict(ratios(samples).get(name)) for name in builds),
         )
-    return grid(head, lines)
+        for title, samples in rows.items()
+    ]
+    return grid(("Workload", REFERENCE, OURS, *("Ratio", "Ratio with mypyc")[: len(builds)]), lines)
 
 
-def other_cpu_usage(rows: Mapping[str, Mapping[str, Any]]) -> str:
-    """Return the highest number of CPUs that other processes used during any workload."""
-    found = (median_value(samples, "others") for row in rows.values() for samples in row["samples"].values())
-    return figure(max((value for value in found if value is not None), default=None))
+def distributions(rows: Mapping[str, Samples]) -> str:
+    lines = [
+        (f"{title}: {name}", *map(figure, (min(values), *quantiles(values, method="inclusive"), max(values))))
+        for title, samples in rows.items()
+        for name, values in samples.items()
+    ]
+    return grid(("Write outage (ms)", "Shortest", "25%", "Median", "75%", "Longest"), lines)
 
 
-class Line(NamedTuple):
-    """One row of a comparison: the median of ``field`` in each server's samples, multiplied by ``scale``."""
-
-    title: str
-    samples: Mapping[str, Sequence[Sample]]
-    field: str
-    scale: float = 1
-    is_noisy: bool = False  # shows only one significant digit
-
-    def cell(self, side: str) -> str:
-        value = median_value(self.samples.get(side, ()), self.field)
-        if self.is_noisy and value is not None:
-            return f"{float(f'{value * self.scale:.1g}'):,g}"
-        return figure(None if value is None else value * self.scale)
-
-
-def comparison(heading: str, lines: Sequence[Line]) -> str:
-    """Return a table with one column for each measured server, or an empty string if there are no samples."""
-    sides = [side for side in NAMES if any(side in line.samples for line in lines)]
-    rows = [(line.title, *map(line.cell, sides)) for line in lines]
-    return grid((heading, *(NAMES[side] for side in sides)), rows) if sides else ""
+def interfaces(rows: Mapping[str, Samples]) -> str:
+    lines = [
+        (
+            title,
+            *(figure(median(samples[name])) for name in (USUAL, OURS)),
+            peer(samples) or "–",
+            verdict(ratios(samples).get(OURS)),
+        )
+        for title, samples in rows.items()
+    ]
+    return grid(("Job and its usual size", "CPU time (s)", "At 10×", "Peer", "Ratio at 10×"), lines)

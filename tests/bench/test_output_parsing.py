@@ -9,7 +9,7 @@ import time
 
 import pytest
 
-from tests.bench import measure, table
+from tests.bench import measure
 from tests.bench.tools import LoadFailed, read_benchmark
 
 BENCHMARK_OUTPUT = """
@@ -51,19 +51,6 @@ def test_percentiles_are_converted_to_milliseconds() -> None:
 def test_benchmark_output_that_is_empty_or_has_errors_raises_an_exception(said: str) -> None:
     with pytest.raises(LoadFailed):
         read_benchmark(said, 1)
-
-
-def test_performance_goals_are_marked_as_met_or_missed() -> None:
-    assert table.judged(0.41, 0.6) == "**0.41** ≤ 0.6 ✓"
-    assert table.judged(0.61, 0.6) == "**0.61** ≤ 0.6 ✗"
-    assert table.judged(1.19, 1.2, at_least=True) == "**1.19** ≥ 1.2 ✗"
-    assert table.judged(None, 0.6) == "– (≤ 0.6)"
-
-
-def test_servers_are_compared_by_the_median_of_their_benchmark_runs() -> None:
-    samples = {"official": [{"x": 10.0}, {"x": 99.0}, {"x": 10.0}], "ours": [{"x": 4.0}, {"x": 5.0}, {"x": 6.0}]}
-    assert table.ratio(samples, "x") == 0.5
-    assert table.pair(samples, "x") == "10.0 / 5.00"
 
 
 def test_cpu_time_includes_descendant_processes() -> None:

@@ -5,38 +5,51 @@ import os
 import shutil
 from xml.etree import ElementTree
 
-from tests.bench import chart, measure, million_keys, page
+from tests.bench import chart, measure, page, table
+from tests.bench.rounds import OURS, Ratio, turns
 from tests.doc_pages import DOCS
 
 RESULTS = {
-    "machine": "A machine.",
-    "rows": {"put-100": {"samples": {"official": [{"cpu_us": 200}], "ours": [{"cpu_us": 100}]}}},
-    "everyday": {"official": [{"A & B": 1}], "ours": [{"A & B": 2}], "compiled": [{"A & B": 0.5}]},
-    "sizes": {"ours": {"memory": 777 << 20}},
-    "latency": {"ours": [{name: 3 for name, _, _ in million_keys.STALLS}]},
-    "large": {"9 GB": {"ours": {"restart": 5}}},
+    "requests": {"Put (µs)": {"etcd": [200, 400, 300], "pyetcd": [100, 100, 240]}},
+    "history": {"A & B (ms)": {"etcd": [1, 1, 1], "pyetcd": [2, 2, 2], "mypyc": [0.5, 1.1, 1.2]}},
+    "failover": {"SIGKILL": {"pyetcd": [50, 10, 40, 20, 30]}},
+    "interfaces": {
+        "`du`: 5 keys": {table.USUAL: [1], "pyetcd": [4]},
+        "`snapshot`: 5 keys": {table.USUAL: [1], "pyetcd": [4, 6], "etcdutl": [2, 2]},
+    },
 }
 
 
-def published(results, folder):
-    (folder / "concepts").mkdir(exist_ok=True)
-    target = folder / "concepts/benchmarks.md"
-    if not target.exists():
-        shutil.copy(DOCS / "concepts/benchmarks.md", target)
-    page.publish(results, target)
-    return target.read_text(), ElementTree.parse(target.parent / page.CHART)
-
-
-def test_page_has_one_number_per_cell_and_its_chart_shows_wins_and_losses(tmp_path):
-    text, image = published(RESULTS, tmp_path)
-    assert "| Put | 200 | 100 |" in text and "| A & B | 1,000 | 2,000 | 500 |" in text and "(MiB) | 777 |" in text
-    bars = [path for path in image.findall("{*}path") if path.get("stroke") == chart.COLORS["ours"]]
+def test_page_has_paired_ratios_with_ranges_and_its_chart_shows_wins_and_losses(tmp_path):
+    for folder in ("concepts", "images"):
+        (tmp_path / folder).mkdir()
+    target = shutil.copy(DOCS / "concepts/benchmarks.md", tmp_path / "concepts/benchmarks.md")
+    page.publish("A machine.", RESULTS, target)
+    assert {
+        "| Put (µs) | 300 | 147 | 0.50 (0.25–0.80) |",
+        "| A & B (ms) | 1.00 | 2.00 | 2.00 (2.00–2.00) | level (0.50–1.20) |",
+        "| SIGKILL: pyetcd | 10.0 | 20.0 | 30.0 | 40.0 | 50.0 |",
+        "| `du`: 5 keys | 1.00 | 4.00 | – | – |",
+        "| `snapshot`: 5 keys | 1.00 | 5.00 | etcdutl | 2.50 (2.00–3.00) |",
+    } <= set(target.read_text().splitlines())
+    image = ElementTree.parse(target.parent / page.CHART)
+    bars = [path for path in image.findall("{*}path") if path.get("stroke") == chart.COLORS[OURS]]
     assert [float(bar.get("d").split("H")[1]) - chart.PARITY for bar in bars] == [-chart.DOUBLING, chart.DOUBLING]
 
 
-def test_section_without_new_results_keeps_its_tables(tmp_path):
-    published(RESULTS, tmp_path)
-    assert "(MiB) | 777 |" in published(RESULTS | {"sizes": {}}, tmp_path)[0]
+def test_change_in_the_machines_speed_between_rounds_leaves_the_ratio_unchanged():
+    assert Ratio.of([1, 10, 100], [2, 20, 200]) == (0.5, 0.5, 0.5)
+
+
+def test_contestants_alternate_their_order():
+    assert list(turns("ab", 2)) == [(0, "a"), (0, "b"), (1, "b"), (1, "a")]
+
+
+def test_runs_disagree_if_a_median_lies_outside_the_range_of_the_other_run():
+    later = RESULTS | {"requests": {"Put (µs)": {"etcd": [1, 1, 1], "pyetcd": [0.45, 0.9, 0.95]}}}
+    report = page.agreement(RESULTS, later)
+    assert report.startswith("For 3 of 4 ratios") and "ranges of 0 do not" in report and "requests: Put" in report
+    assert page.agreement(RESULTS, RESULTS).startswith("For 4 of 4 ratios")
 
 
 def test_mapped_file_counts_as_rss_but_not_as_anonymous_memory(tmp_path):

@@ -1,4 +1,4 @@
-"""Measure stores that are larger than --value-cache-bytes, for docs/concepts/benchmarks.md.
+"""Measure stores that are larger than --value-cache-bytes.
 
 cpu      CPU time with the default cache and without a cache. This part needs an idle machine.
 node     Anonymous memory of one node with 1 GB of values and a cache of 32 MiB.
@@ -23,16 +23,15 @@ import grpc
 
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.bench import large_database
-from tests.bench.everyday import PAGE_KEYS, PREFIX, PREFIX_END, TIMEOUT, TXN_PUTS, Workloads
+from tests.bench.everyday import CHANNEL_OPTIONS, PAGE_KEYS, PREFIX, PREFIX_END, TIMEOUT, TXN_PUTS, Workloads
 from tests.bench.measure import anonymous_bytes, cpu_seconds, settle
 from tests.bench.snapshot_memory import INSTALLED
+from tests.bench.table import grid
 from tests.bench.tools import benchmark
 from tests.clusters.cluster import ETCD_ELECTION_MS, Cluster, eventually
-from tests.doc_pages import DOCS, rewrite
 from tests.servers import UPSTREAM_ETCD, Server, command_under_test, etcdctl
 from tools import build_mypyc
 
-CHANNEL_OPTIONS = [("grpc.max_receive_message_length", -1), ("grpc.enable_http_proxy", 0)]
 SMALL_CACHE = "--value-cache-bytes=32MiB"
 KEYS, VALUE = 40_000, random.Random(0).randbytes(2000)
 CONCURRENT, BEHIND = 50, 1000
@@ -120,7 +119,6 @@ def measure_cpu(folder: Path, options: argparse.Namespace) -> None:
     if build_mypyc.is_current():
         compiled = str(build_mypyc.SERVER)
         commands |= {"pyetcd (mypyc)": (compiled,), "pyetcd (mypyc), no cache": (compiled, "--value-cache-bytes=0")}
-    published = list(commands)
     if options.before:
         commands["before"] = (options.before,)
     samples, sides = defaultdict(list), []
@@ -138,15 +136,8 @@ def measure_cpu(folder: Path, options: argparse.Namespace) -> None:
                 requests = run(workloads)
                 settle(pid)
                 samples[title, name].append((cpu_seconds(pid) - before) / requests * 1e6)
-
-    def table(names: list[str]) -> str:
-        rows = [["CPU time per request (µs)", *names], ["---", *["---:"] * len(names)]]
-        rows += [[title, *(f"{statistics.median(samples[title, name]):,.0f}" for name in names)] for title in WORKLOADS]
-        return "".join(f"| {' | '.join(row)} |\n" for row in rows)
-
-    print(table(list(commands)))
-    if options.write:
-        rewrite(DOCS / "concepts/benchmarks.md", "tests.bench.value_cache", table(published))
+    rows = [[title, *(f"{statistics.median(samples[title, name]):,.0f}" for name in commands)] for title in WORKLOADS]
+    print(grid(["CPU time per request (µs)", *commands], rows))
 
 
 @contextmanager
@@ -242,7 +233,6 @@ def main() -> None:
     parser.add_argument("part", choices=parts)
     parser.add_argument("--before", metavar="PROGRAM", help="Also measure the CPU time of this earlier pyetcd.")
     parser.add_argument("--runs", type=int, default=3, help="Take the median CPU time of this many runs (default: 3).")
-    parser.add_argument("--write", action="store_true", help="Update the CPU table of the benchmarks page.")
     options = parser.parse_args()
     with tempfile.TemporaryDirectory() as folder:
         parts[options.part](Path(folder), options)

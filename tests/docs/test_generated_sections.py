@@ -10,8 +10,7 @@ import pytest
 from tests.doc_pages import DOCS, rewrite
 
 WRITERS = {
-    "make bench-cluster": "concepts/benchmarks.md",
-    "tests.bench.value_cache": "concepts/benchmarks.md",
+    "make bench (cluster)": "concepts/benchmarks.md",
     "make upstream": "concepts/verification.md",
 }
 

@@ -3,65 +3,62 @@ package main
 import (
 	"context"
 	"fmt"
-	"sync"
+	"io"
+	"os"
 	"time"
-
-	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-const maxExtraSeconds = 60
+const (
+	gapWarmUpPuts = 30
+	gapFinalPuts  = 10
+	maxGap        = time.Minute
+)
 
-// gap sends puts continuously while the caller disrupts the cluster. Each worker has its own connection. gap reports
-// the longest time without an acknowledged put, and the number of puts that failed or timed out.
+// gap reports the longest time without an acknowledged put. It prints "writing" when the caller may disrupt the
+// cluster, and ends when puts that began after the end of the standard input have succeeded.
+//
+// It never waits for a response. A put that a leader change drops would otherwise make the server's request timeout
+// look like an outage.
 func gap(o options) (report, error) {
-	o.conns = o.clients
+	clients, err := dial(o)
+	if err != nil {
+		return report{}, err
+	}
+	disrupted, markDisrupted := context.WithCancel(context.Background())
+	go func() {
+		_, _ = io.Copy(io.Discard, os.Stdin)
+		markDisrupted()
+	}()
 	var (
-		mutex   sync.Mutex
-		longest time.Duration
-		refused int
+		succeeded  = make(chan bool) // True if the put began after the disruption.
+		ticks      = time.Tick(time.Second / time.Duration(o.rate))
+		last       = time.Now()
+		longest    time.Duration
+		puts, late int
 	)
-	begun := time.Now()
-	last := begun
-	note := func(err error) {
-		mutex.Lock()
-		defer mutex.Unlock()
-		if err != nil {
-			refused++
-			return
-		}
-		now := time.Now()
-		longest, last = max(longest, now.Sub(last)), now
-	}
-	// The run continues until a put succeeds after the requested duration. Otherwise, an outage that lasts until the
-	// end of the run would not be measured.
-	isFinished := func() bool {
-		mutex.Lock()
-		defer mutex.Unlock()
-		return last.Sub(begun).Seconds() >= o.seconds
-	}
-	isAbandoned := func() bool { return time.Since(begun).Seconds() > o.seconds+maxExtraSeconds }
-	result, err := fan(o, func(worker int, client *clientv3.Client) ([]time.Duration, error) {
-		var latencies []time.Duration
-		for !isFinished() && !isAbandoned() {
-			started := time.Now()
-			err := putOnce(client, fmt.Sprintf("%s%d", o.prefix, worker))
-			note(err)
-			if err == nil {
-				latencies = append(latencies, time.Since(started))
+	for late < gapFinalPuts {
+		select {
+		case <-ticks:
+			if time.Since(last) > maxGap {
+				return report{}, fmt.Errorf("no put has succeeded for %v; check that the cluster has a quorum", maxGap)
 			}
+			isLate := disrupted.Err() != nil
+			go func() {
+				if _, err := clients[0].Put(context.Background(), o.prefix, "v"); err == nil {
+					succeeded <- isLate
+				}
+			}()
+		case isLate := <-succeeded:
+			if puts++; puts == gapWarmUpPuts {
+				fmt.Println("writing")
+			} else if puts > gapWarmUpPuts {
+				longest = max(longest, time.Since(last))
+			}
+			if isLate {
+				late++
+			}
+			last = time.Now()
 		}
-		return latencies, nil
-	})
-	if err == nil && !isFinished() {
-		err = fmt.Errorf("no put has succeeded for %v; check that the cluster has a quorum", time.Since(last))
 	}
-	result.Gap, result.Refused = longest.Seconds()*1000, refused
-	return result, err
-}
-
-func putOnce(client *clientv3.Client, key string) error {
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
-	defer cancel()
-	_, err := client.Put(ctx, key, "v")
-	return err
+	return report{Operations: puts, Gap: longest.Seconds() * 1000}, nil
 }

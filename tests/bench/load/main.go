@@ -3,7 +3,7 @@
 //	load fill   Write many keys quickly, with 100 keys per transaction.
 //	load txn    Send the transactions of Kubernetes, which compare the mod revision and then put or get.
 //	load pace   Send small requests at a fixed rate. Their latency shows the stalls that other work causes.
-//	load gap    Send puts continuously, and measure the longest time between two acknowledged puts.
+//	load gap    Send puts at a fixed rate, and measure the longest time between two acknowledged puts.
 //	load aging  Send the writes of the aging test, in the steps that tests/bench/aging.py requests.
 //
 // Each workload ends with one line of JSON with the operation count, the seconds and the latencies in milliseconds.
@@ -43,7 +43,6 @@ type report struct {
 	P99        float64 `json:"p99_ms"`
 	Max        float64 `json:"max_ms"`
 	Gap        float64 `json:"gap_ms"`
-	Refused    int     `json:"refused"`
 }
 
 var loads = map[string]func(options) (report, error){
@@ -64,9 +63,9 @@ func main() {
 	flags.IntVar(&o.valueSize, "val-size", 256, "size of each value in bytes")
 	flags.IntVar(&o.stale, "stale", 20, "compare with a stale revision in every Nth transaction (0 disables this)")
 	flags.StringVar(&o.prefix, "prefix", "/registry/load/", "prefix of all keys")
-	flags.IntVar(&o.rate, "rate", 200, "requests per second, for pace")
+	flags.IntVar(&o.rate, "rate", 200, "requests per second, for pace and gap")
 	flags.BoolVar(&o.reads, "reads", false, "for pace, send only gets, because a put waits for earlier writes")
-	flags.Float64Var(&o.seconds, "seconds", 5, "duration in seconds, for pace and gap")
+	flags.Float64Var(&o.seconds, "seconds", 5, "duration in seconds, for pace")
 	if err := flags.Parse(os.Args[2:]); err != nil {
 		log.Fatal(err)
 	}

@@ -95,7 +95,7 @@ def leader_cpu(followers: str, folder: Path) -> float:
         leader = cluster.members["a"]
         meter = Meter(leader.pid)
         benchmark(leader.endpoint, ROWS["put-100"].arguments.format(total=PUTS), PUTS)
-        return meter.stop().server_cpu / PUTS * 1e6
+        return meter.stop() / PUTS * 1e6
 
 
 def main() -> int:
