@@ -11,78 +11,33 @@
 #   make docs       Build the documentation site into build/docs.
 #   make cluster    Start a three-node cluster in this terminal. Downloads Rust once, if necessary.
 #   make compiled   Build the server with mypyc, which reduces CPU usage. Requires a C compiler.
-#   make more       List the other targets, such as benchmarks and fault-injection tests.
+#   make more       List further targets, such as benchmarks and the release check.
 #
-#+  Before a release:
-#+  make release-check       Run the checks that CI leaves out, and print a table of the results (several hours).
-#+                             Example: STAGES="duel upstream" SEED=7
-#+  make test-release        Run the variants of the tests that CI leaves out, such as further seeds and versions.
-#+  make test-compiled       Run the tests of `make test` with the mypyc build as the server.
-#+  Building:
-#+  make peers               Build etcd, etcdctl and other reference binaries into .peers/bin. Requires Go.
-#+  make engine              Build the Raft extension. Downloads Rust if necessary.
-#+  make wheel               Build wheels with the Raft extension into dist/. Requires Rust.
-#+  make images              Build both container images, and check that they serve requests. Requires Docker.
-#+  make links               Link the tool packages into pyetcd/ for editors and mypy. Other targets also do this.
-#+  make clean               Delete the virtual environment and all build output.
-#+  Benchmarks:
-#+  make bench               Compare pyetcd with etcd and other peers, and update the benchmarks page (20 minutes).
-#+                             Example: BENCH="--only requests cluster"
-#+  make bench-before        Compare CPU usage with an earlier version of pyetcd.
-#+                             Example: BENCH="../earlier/.venv/bin/pyetcd"
-#+  make micro               Run CPU microbenchmarks of the codec, store, watch hub and HTTP/2.
-#+  make migrate-bench       Measure the live migration methods under load.
-#+  make record-bench        Measure the latency, CPU time and memory of recording and replaying traffic.
-#+                             Example: RECORD="--only latency"
-#+  Compatibility tests:
-#+  make upstream            Run etcd's own test suites against pyetcd.
-#+                             Example: UPSTREAM="--only Auth --jobs 4"
-#+  make robustness          Run etcd's robustness tests against pyetcd.
-#+  make compat              Run third-party clients against etcd and pyetcd.
-#+                             Example: COMPAT="--only 'go*'"
-#+  make replays             Record Kubernetes, Vault, Patroni and racing clients, and count false differences in replays.
-#+                             Example: REPLAYS="--only racing --seeds 10"
-#+  make kubernetes          Run kube-apiserver and its storage tests against etcd and pyetcd.
-#+                             Example: KUBERNETES="--only script"
-#+  make operators           Test the control plane fixtures on the newest Kubernetes, which it builds. Requires micromamba.
-#+  make envtest             Check that `pyetcd envtest` finds a Go controller's bugs. Requires Go and micromamba.
-#+  make exploration         Explore faults in a kopf and a Go operator, and test Helm. Requires Go and micromamba.
-#+                             Example: PYTEST="-k benchmark"
-#+  make oldest              Run a representative set of tests with the oldest supported version of each dependency.
-#+  make newest              Run the client and fixture tests on Python 3.15. Requires micromamba.
-#+  make mixed               Test clusters that mix pyetcd with etcd 3.5, 3.6 and 3.7.
-#+                             Example: MIXED="--only 3.6"
-#+  make round-trip          Move 200,000 keys from etcd to pyetcd and back, using snapshots and data directories.
-#+  make upgrade             Test a rolling upgrade and a rollback under load.
-#+                             Example: UPGRADE="--from COMMIT"
-#+  make migrate-kubernetes  Migrate a control plane under load, and roll back. Builds Kubernetes first.
-#+  Reliability tests:
-#+  make simulate            Run the deterministic simulation with fault injection.
-#+                             Example: SIMULATE="--cpu-seconds 60 --first 1000"
-#+  make simulate-compiled   Run the simulation with the mypyc build.
-#+  make check-compiled      Run the simulation and the release's smoke test with the mypyc build.
-#+  make simulate-mutations  Plant known bugs, and print how many seeds the simulation needs to find each one.
-#+  make simulate-client     Run the programs of the client guides through simulated outages.
-#+                             Example: SIMULATE="--seeds 50 --members 1"
-#+  make cluster-faults      Inject faults into a three-node cluster.
-#+                             Example: FAULTS="--seconds 1800 --seed 2 --members opp"
-#+  make migrate-faults      Inject faults into migrations, rollbacks and exports, and check what clients observe.
-#+                             Example: MIGRATE="--seeds 20"
-#+  make migrate-mutations   Plant bugs in the migration, and report whether the checker finds them.
-#+  make soak                Check memory, file and disk usage under sustained load and crashes.
-#+                             Example: SOAK="--seconds 600"
-#+  make soak-cluster        Check that a three-node cluster does not age during ten million writes.
-#+                             Example: SOAK="--writes 200000"
-#+  make fuzz                Fuzz the parsers of untrusted input with Atheris.
-#+                             Example: FUZZ="--target json --seconds 600"
-#+  make coverage            Measure the branch coverage of the core packages with the quick tests.
+#+  make release-check  Run the long checks that CI leaves out (several hours). STAGES=--help describes them.
+#+                        Example: STAGES="duel upstream" SEED=7
+#+  make duel-quick     Send the same random requests to etcd and pyetcd, and compare the responses (about five minutes).
+#+  make simulate       Run the deterministic simulation with fault injection.
+#+                        Example: SIMULATE="--cpu-seconds 60 --first 1000"
+#+  make coverage       Measure the branch coverage of the core packages with the quick tests.
+#+  make bench          Compare pyetcd with etcd and other peers, and update the benchmarks page (about 20 minutes).
+#+                        Example: BENCH="--only requests cluster"
+#+  make bench-before   Compare CPU usage with an earlier version of pyetcd.
+#+                        Example: BENCH="../earlier/.venv/bin/pyetcd"
+#+  make peers          Build etcd, etcdctl and other reference binaries into .peers/bin. Requires Go.
+#+  make engine         Build the Raft extension. Downloads Rust if necessary.
+#+  make wheel          Build wheels with the Raft extension into dist/. Requires Rust.
+#+  make images         Build both container images, and check that they serve requests. Requires Docker.
+#+  make clean          Delete the virtual environment and all build output.
+#
+# The other targets are the stages of tools/release_check.py, the programs that they need, and special benchmarks.
+# A variable such as UPSTREAM passes options to the program in the recipe, whose --help lists them.
 
 .PHONY: help more
 help:
 	@sed -n 's/^#   //p' Makefile
 
 more:
-	@sed -n 's/^#+  //p' $(MAKEFILE_LIST)
+	@sed -n 's/^#+  //p' Makefile
 
 PYTHON ?=
 ARGS ?=

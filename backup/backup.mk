@@ -1,11 +1,4 @@
 # Long-running backup tests and the programs that they need.
-#+  Backup:
-#+  make backup-peers        Install SeaweedFS, Kubernetes and etcd 3.4 for the backup tests. Requires micromamba.
-#+  make backup-faults       Inject faults into the cluster, the archive, the clock and the backup process.
-#+                             Example: BACKUP="--seeds 20"
-#+  make backup-bench        Run the backup benchmarks of docs/concepts/benchmarks.md.
-#+                             Example: BACKUP="--only burst"
-#+  make kubernetes-schemas  Regenerate the field names of Kubernetes objects from tools/kubernetes_schemas/go.mod.
 BACKUP ?=
 
 CONDA_PEERS := .peers/conda
@@ -27,6 +20,7 @@ backup-faults: $(VENV)/.installed-test bytecode $(PEERS)/.built releases backup-
 backup-bench: $(VENV)/.installed-test bytecode $(PEERS)/.built backup-peers
 	$(BIN)/python -m tests.backup.bench $(BACKUP)
 
+# Regenerates the field names of Kubernetes objects from tools/kubernetes_schemas/go.mod.
 .PHONY: kubernetes-schemas
 kubernetes-schemas:
 	cd tools/kubernetes_schemas && schemas=$$(go run .) && printf '%s\n' "$$schemas" > ../../backup/kubernetes/schemas.json

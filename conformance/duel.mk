@@ -1,8 +1,5 @@
 # Differential tests of pyetcd against etcd. Each seed and each group of cases is a target, so that they run in parallel.
-#+  Differential tests:
-#+  make duel-quick          Send the same random requests to etcd and pyetcd, and compare the responses (about five minutes).
-#+  make duel                Run more and longer seeds, and also compare the conformance cases on three members.
-#+                             Example: DUEL_SEED=100 DUEL_JOBS=2 DUEL_CACHE=0
+# Example: make duel DUEL_SEED=100 DUEL_JOBS=2 DUEL_CACHE=0
 
 DUEL_SEED ?= 1
 # There is one more job than cores, because clusters often wait for elections and leases.

@@ -1,8 +1,4 @@
 # Unpack the HAProxy of other Debian suites into .peers/haproxy, and test deploy/etcd_proxy.py with it.
-#+  Proxy:
-#+  make current-haproxy     Unpack Debian 13's HAProxy for the proxy's fault and hold tests. Requires apt.
-#+  make proxy-versions      Run all tests of the proxy with the oldest and the newest HAProxy of Debian. Requires apt.
-#+                             Example: HAPROXY_SUITES="trixie sid"
 
 HAPROXY_SUITES ?= bookworm experimental
 PROXY_TESTS := tests/migrate/held_clients tests/deploy/test_proxy_service.py tests/migrate/kubernetes/test_guide.py \

@@ -1,15 +1,8 @@
 # Build other etcd versions, kine and T4, and run the conformance tools against them.
 #   make releases           Build etcd-3.7.5, etcd-3.6, etcd-3.6.0, etcd-3.5 and etcd-3.5.16 into .peers/bin.
 #   make release-reports    Write build/conformance-pyetcd.html, conformance-3.6.html and conformance-3.5.html.
-#+  Other servers:
-#+  make histories           Migrate 30 generated clusters of old etcd releases with every method.
-#+                             Example: HISTORIES="--first 100 --seeds 5"
-#+  make hunt                Reproduce known bugs in old etcd versions with fault injection.
-#+                             Example: HUNT="--only 3.5.5 --seed 2"
-#+  make kine-binary         Build .peers/bin/kine, which the tests of a migration from kine need. Requires Go.
-#+  make kine                Test kine with SQLite, and write build/kine-run.html and build/kine-hunt.html.
-#+  make t4                  Test T4, and write build/t4-kubernetes.html and build/t4-full.html.
-#+  make kine-verdict        Check that kine's Kubernetes verdict has only confirmed causes, and that an API server works.
+#   make kine-binary        Build .peers/bin/kine, which the tests of a migration from kine need.
+#   make kine               Test kine with SQLite, and write build/kine-run.html and build/kine-hunt.html.
 
 RELEASES := .peers/bin
 

@@ -30,8 +30,9 @@ SELECTING_VARIABLES = {
 
 @dataclass(frozen=True)
 class Stage:
-    """The variable to pass to a make target, and the programs that the target needs in addition to COMPILERS."""
+    """A make target, with the variable to pass to it, and the programs that it needs in addition to COMPILERS."""
 
+    summary: str
     variable: str = ""
     programs: tuple[str, ...] = ()
 
@@ -39,39 +40,58 @@ class Stage:
 # The zeros give each value of --seed its own range of seeds.
 STAGES = {
     # Many of these tests allow only ten seconds to start a cluster.
-    "upstream": Stage("UPSTREAM=--jobs 2 --output build/upstream/results.md"),
-    "robustness": Stage(),
-    "test-compiled": Stage(programs=("micromamba",)),
-    "test-release": Stage(programs=("micromamba",)),
-    "oldest": Stage(),
-    "newest": Stage("NEWEST_TESTS=", ("micromamba",)),
-    "histories": Stage(),
-    "simulate": Stage("SIMULATE=--first {seed}00000 --cpu-seconds 600 --worlds swarm voters"),
-    "simulate-compiled": Stage("SIMULATE=--first {seed}00000 --seeds 100"),
-    "simulate-mutations": Stage(),
-    "simulate-client": Stage("SIMULATE=--first {seed}00000 --seeds 500"),
-    "cluster-faults": Stage("FAULTS=--seed {seed}00", ("strace",)),
-    "migrate-faults": Stage("MIGRATE=--first {seed}00"),
-    "backup-faults": Stage("BACKUP=--first {seed}00", ("micromamba",)),
-    "duel": Stage("DUEL_SEED={seed}00"),
-    "exploration": Stage(programs=("micromamba",)),
-    "envtest": Stage(programs=("micromamba",)),
-    "mixed": Stage(),
-    "upgrade": Stage(),
-    "round-trip": Stage(),
-    "soak": Stage(),
-    "fuzz": Stage(),
-    "replays": Stage(programs=("micromamba",)),
-    "planted-bugs": Stage(programs=("micromamba",)),
-    "t4": Stage(programs=("micromamba",)),
-    "kine-verdict": Stage(programs=("micromamba",)),
-    "hunt": Stage(programs=("strace",)),
-    "compat": Stage("COMPAT=--require-all --skip 'kubernetes*'", ("npm", "mvn")),
-    "kubernetes": Stage("KUBERNETES=--require-all"),
-    "operators": Stage(programs=("micromamba",)),
-    "migrate-mutations": Stage(),
-    "migrate-kubernetes": Stage(),
-    "proxy-versions": Stage(programs=("micromamba", "apt-get")),
+    "upstream": Stage(
+        "Run etcd's own test suites against pyetcd.", "UPSTREAM=--jobs 2 --output build/upstream/results.md"
+    ),
+    "robustness": Stage("Run etcd's robustness tests against pyetcd."),
+    "test-compiled": Stage(
+        "Run the tests of `make test` with the mypyc build as the server.", programs=("micromamba",)
+    ),
+    "test-release": Stage("Run further seeds, versions and sizes of the tests.", programs=("micromamba",)),
+    "oldest": Stage("Run tests with the oldest supported version of each dependency."),
+    "newest": Stage("Run the client and fixture tests on Python 3.15.", "NEWEST_TESTS=", ("micromamba",)),
+    "histories": Stage("Migrate 30 generated clusters of old etcd releases with every method."),
+    "simulate": Stage(
+        "Run the deterministic simulation with fault injection.",
+        "SIMULATE=--first {seed}00000 --cpu-seconds 600 --worlds swarm voters",
+    ),
+    "simulate-compiled": Stage("Run the simulation with the mypyc build.", "SIMULATE=--first {seed}00000 --seeds 100"),
+    "simulate-mutations": Stage("Plant known bugs, which the simulation must find."),
+    "simulate-client": Stage(
+        "Run the programs of the client guides through simulated outages.", "SIMULATE=--first {seed}00000 --seeds 500"
+    ),
+    "cluster-faults": Stage("Inject faults into a three-node cluster.", "FAULTS=--seed {seed}00", ("strace",)),
+    "migrate-faults": Stage("Inject faults into migrations, rollbacks and exports.", "MIGRATE=--first {seed}00"),
+    "backup-faults": Stage(
+        "Inject faults into a backup, its cluster, its archive and its clock.",
+        "BACKUP=--first {seed}00",
+        ("micromamba",),
+    ),
+    "duel": Stage("Compare the responses of etcd and pyetcd to random requests.", "DUEL_SEED={seed}00"),
+    "exploration": Stage("Explore faults in a kopf and a Go operator, and test Helm.", programs=("micromamba",)),
+    "envtest": Stage("Check that `pyetcd envtest` finds a Go controller's bugs.", programs=("micromamba",)),
+    "mixed": Stage("Test clusters that mix pyetcd with etcd 3.5, 3.6 and 3.7."),
+    "upgrade": Stage("Test a rolling upgrade and a rollback under load."),
+    "round-trip": Stage("Move 200,000 keys from etcd to pyetcd and back, as files."),
+    "soak": Stage("Check memory, file and disk usage under sustained load and crashes."),
+    "fuzz": Stage("Fuzz the parsers of untrusted input with Atheris."),
+    "replays": Stage("Count the false differences in replays of real applications.", programs=("micromamba",)),
+    "planted-bugs": Stage("Check the conformance verdicts on servers with planted bugs.", programs=("micromamba",)),
+    "t4": Stage("Run the conformance tests against T4.", programs=("micromamba",)),
+    "kine-verdict": Stage("Check that kine's Kubernetes verdict has only confirmed causes.", programs=("micromamba",)),
+    "hunt": Stage("Reproduce known bugs of old etcd versions with fault injection.", programs=("strace",)),
+    "compat": Stage(
+        "Run third-party clients against etcd and pyetcd.", "COMPAT=--require-all --skip 'kubernetes*'", ("npm", "mvn")
+    ),
+    "kubernetes": Stage(
+        "Run kube-apiserver and its storage tests against etcd and pyetcd.", "KUBERNETES=--require-all"
+    ),
+    "operators": Stage("Test the control plane fixtures on the newest Kubernetes.", programs=("micromamba",)),
+    "migrate-mutations": Stage("Plant bugs in the migration, which its checker must find."),
+    "migrate-kubernetes": Stage("Migrate a control plane under load, and roll back."),
+    "proxy-versions": Stage(
+        "Test the proxy with the oldest and the newest HAProxy of Debian.", programs=("micromamba", "apt-get")
+    ),
 }
 
 
@@ -157,7 +177,10 @@ def print_table(results: dict[str, list[Result]], commit: str) -> None:
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__)
+    stages = "".join(f"\n  {name:<20}{stage.summary}" for name, stage in STAGES.items())
+    parser = argparse.ArgumentParser(
+        description=__doc__, epilog=f"stages:{stages}", formatter_class=argparse.RawDescriptionHelpFormatter
+    )
     parser.add_argument("stages", nargs="*", metavar="STAGE", help="Run only these stages (default: all).")
     parser.add_argument("--seed", type=int, default=1, help="Select the range of random seeds (default: 1).")
     parser.add_argument("--list", action="store_true", help="Print the names of the stages as JSON, and exit.")
