@@ -22,20 +22,20 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - uses: actions/setup-python@v6
+      - uses: actions/setup-python@v7
         with:
           python-version: "3.14"
       - run: python -m tools.release notes "$GITHUB_REF_NAME" > notes.md
       - run: python -m pip install "setuptools>=77"
       - run: python -m tools.release archive dist
-      - uses: actions/upload-artifact@v6
+      - uses: actions/upload-artifact@v7
         with:
           name: notes
           path: notes.md
-      - uses: actions/upload-artifact@v6
+      - uses: actions/upload-artifact@v7
         with:
           name: files-source
           path: dist
@@ -49,11 +49,12 @@ jobs:
     timeout-minutes: 180
     env:
       MACOSX_DEPLOYMENT_TARGET: "11.0"
+      PIP_PREFER_BINARY: "1"  # On an Intel Mac, the test of the wheel would otherwise compile cryptography and bcrypt.
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - uses: actions/setup-python@v6
+      - uses: actions/setup-python@v7
         with:
           python-version: "3.14"
       - run: python -m pip install "$CIBUILDWHEEL"
@@ -64,7 +65,7 @@ jobs:
         env:
           CIBW_BUILD: cp314-*
           CIBW_ENVIRONMENT: PYETCD_ENGINE=required PATH=$HOME/.cargo/bin:$PATH
-      - uses: actions/upload-artifact@v6
+      - uses: actions/upload-artifact@v7
         with:
           name: files-${{ matrix.machine }}
           path: dist
@@ -84,7 +85,7 @@ jobs:
       contents: read
       packages: write
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - run: make images
@@ -110,18 +111,18 @@ jobs:
     env:
       GH_TOKEN: ${{ github.token }}
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - uses: actions/setup-python@v6
+      - uses: actions/setup-python@v7
         with:
           python-version: "3.14"
-      - uses: actions/download-artifact@v7
+      - uses: actions/download-artifact@v8
         with:
           pattern: files-*
           path: dist
           merge-multiple: true
-      - uses: actions/download-artifact@v7
+      - uses: actions/download-artifact@v8
         with:
           name: notes
       - run: python -m tools.release sums dist

@@ -21,7 +21,7 @@ jobs:
     outputs:
       names: ${{ steps.list.outputs.names }}
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - id: list
@@ -37,7 +37,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0  # The upgrade tests run earlier commits.
           persist-credentials: false
@@ -57,7 +57,7 @@ jobs:
             *) as_root=() ;;
           esac
           "${as_root[@]}" make release-check STAGES="$STAGE" SEED="$GITHUB_RUN_NUMBER"
-      - uses: actions/upload-artifact@v6
+      - uses: actions/upload-artifact@v7
         if: always()
         with:
           name: ${{ matrix.stage }}
