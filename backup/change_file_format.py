@@ -9,11 +9,15 @@ from __future__ import annotations
 import struct
 import zlib
 from collections.abc import Iterable, Iterator
+from itertools import groupby
+from operator import attrgetter, itemgetter
+from typing import NamedTuple
 
 from google.protobuf.message import DecodeError
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.backup_pb2 import ArchiveBlock
-from pyetcd.pb.kv_pb2 import Event
+from pyetcd.pb.columns import bytes_column, integer_column
+from pyetcd.pb.kv_pb2 import Event, KeyValue
 
 from .errors import CorruptArchive
 from .file_names import ChangeFile
@@ -26,6 +30,14 @@ LEVEL = 3  # zlib level; the output is 10% larger than with level 6 and takes ha
 
 Change = tuple[int, list[Event]]
 """A revision with its events, in the order of their sub revisions."""
+
+
+class Writes(NamedTuple):
+    """The events of consecutive revisions. Each list has one item for each event."""
+
+    revisions: list[int]
+    types: list[int]
+    key_values: list[bytes]
 
 
 def encode(block: ArchiveBlock) -> bytes:
@@ -151,23 +163,33 @@ def timestamped_changes(block: ArchiveBlock, name: str) -> Iterator[tuple[int, i
 
 
 def iter_changes(block: ArchiveBlock, name: str) -> Iterator[Change]:
-    """Yield every revision of a block, from first to last.
+    """Return every revision of a block, from first to last.
 
     Raises CorruptArchive if the events do not cover exactly the revisions ``block.first`` to ``block.last``, in order.
     """
-    expected, events = block.first, list[Event]()
-    for event in rpc.WatchResponse.FromString(block.changes).events:
-        revision = event.kv.mod_revision
-        if events and revision != expected:
-            yield expected, events
-            expected, events = expected + 1, []
+    events = rpc.WatchResponse.FromString(block.changes).events
+    changes = [(revision, list(group)) for revision, group in groupby(events, attrgetter("kv.mod_revision"))]
+    _check_revisions(changes, block, name)
+    return iter(changes)
+
+
+def read_writes(block: ArchiveBlock, name: str) -> Writes:
+    """Return the events of a block, and leave their KeyValues encoded. Raises the same errors as ``iter_changes``."""
+    events = bytes_column(block.changes, rpc.WatchResponse.EVENTS_FIELD_NUMBER)
+    key_values = bytes_column(b"".join(events), Event.KV_FIELD_NUMBER)
+    if len(key_values) != len(events):
+        raise CorruptArchive(f"{name} is corrupt: found {len(key_values)} keys in {len(events)} events")
+    revisions = integer_column(key_values, KeyValue.MOD_REVISION_FIELD_NUMBER)
+    _check_revisions(groupby(revisions), block, name)
+    return Writes(revisions, integer_column(events, Event.TYPE_FIELD_NUMBER), key_values)
+
+
+def _check_revisions(groups: Iterable[tuple[int, object]], block: ArchiveBlock, name: str) -> None:
+    expected = block.first - 1
+    for expected, revision in enumerate(map(itemgetter(0), groups), block.first):
         if revision != expected:
             raise CorruptArchive(f"{name} is corrupt: expected revision {expected}, found revision {revision}")
-        events.append(event)
-    if events:
-        yield expected, events
-        expected += 1
-    if expected != block.last + 1:
+    if expected != block.last:
         raise CorruptArchive(
-            f"{name} is corrupt: the last revision in a block should be {block.last}, but is {expected - 1}"
+            f"{name} is corrupt: the last revision in a block should be {block.last}, but is {expected}"
         )

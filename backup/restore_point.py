@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections.abc import Callable, Iterator, Set
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field, replace
@@ -10,7 +11,7 @@ from pathlib import Path
 from pyetcd.pb.backup_pb2 import ArchiveBlock
 
 from .archive import Archive
-from .change_file_format import Change, iter_changes
+from .change_file_format import Writes, read_writes
 from .errors import CorruptArchive
 from .file_names import BaseSnapshot
 from .manifest import MANIFEST
@@ -76,19 +77,19 @@ class RestorePoint:
     def revision(self) -> int:
         return self.plan.revision
 
-    def changes(self) -> Iterator[Change]:
-        """Yield the changes after the base snapshot. Each call reads them again.
+    def changes(self) -> Iterator[Writes]:
+        """Yield the changes after the base snapshot, one block at a time. Each call reads them again.
 
         Raises CorruptArchive if a required change file is corrupt or a revision is missing. Raises ArchiveFileMissing
         if a change file no longer exists, and OSError if a change file cannot be read.
         """
         known = self.plan.base.revision
         for path, block in _read_plan_blocks(self.archive, self.plan):
-            if block.last > known and block.first <= self.revision:
-                for revision, events in iter_changes(block, path):
-                    if revision == known + 1 <= self.revision:
-                        known = revision
-                        yield revision, events
+            if block.first <= known + 1 <= min(block.last, self.revision):
+                writes = read_writes(block, path)
+                new = slice(bisect_right(writes.revisions, known), bisect_right(writes.revisions, self.revision))
+                known = min(block.last, self.revision)
+                yield Writes(writes.revisions[new], writes.types[new], writes.key_values[new])
         if known < self.revision:
             raise CorruptArchive(f"the archive {self.archive.storage} is corrupt: revision {known + 1} is missing")
 

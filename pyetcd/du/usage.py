@@ -7,10 +7,9 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import chain, compress
 from operator import add, not_
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
-from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
-
+from pyetcd.pb.columns import BYTES, columns_message
 from pyetcd.state.mvcc.backend import in_batches
 from pyetcd.state.mvcc.revision import from_key, main_revision
 from pyetcd.storage.bbolt.page import Row
@@ -37,19 +36,7 @@ def _usage(current: int, old: int) -> Usage:
     return Usage((current + old) % _ONE, *divmod(current, _ONE), *divmod(old, _ONE))
 
 
-def _columns_message() -> Any:
-    """Return a message class with the key and the value of KeyValue as repeated fields."""
-    file = descriptor_pb2.FileDescriptorProto(name="columns.proto")
-    field, message = descriptor_pb2.FieldDescriptorProto, file.message_type.add(name="Columns")
-    for name, number in (("keys", 1), ("values", 5)):
-        message.field.add(name=name, number=number, type=field.TYPE_BYTES, label=field.LABEL_REPEATED)
-    pool: Any = descriptor_pool.DescriptorPool()
-    return message_factory.GetMessageClass(
-        pool.AddSerializedFile(file.SerializeToString()).message_types_by_name["Columns"]
-    )
-
-
-_Columns: Final = _columns_message()
+_Columns: Final = columns_message(keys=(1, BYTES), values=(5, BYTES))  # These are the fields of KeyValue.
 
 
 def _keys_and_sizes(bodies: Sequence[bytes]) -> tuple[list[bytes], list[int]]:

@@ -18,11 +18,11 @@ from pyetcd.backup.time_to_revision import RevisionTimestamp
 from pyetcd.cli.backup.build_base_snapshot import build_snapshot
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.kv_pb2 import Event, KeyValue
-from pyetcd.server.datadir.import_snapshot import write_snapshot
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.compaction import SCHEDULED
 from pyetcd.state.mvcc.key_value_codec import encode_tombstone
 from pyetcd.state.mvcc.revision import main_key, pack, to_key
+from pyetcd.storage.bbolt.snapshot_file import write_snapshot
 
 CLUSTER = 0xCDF8
 NOON = 1_800_000_000_000

@@ -111,7 +111,7 @@ def test_restore_applies_each_revision_once_if_two_archive_files_contain_it(reco
     recording.writer.write(replaced)
     archive = Archive(recording.storage)
     with open_restore_point(archive, archive.catalog.plan_restore(8)) as found:
-        assert [revision for revision, _ in found.changes()] == list(range(3, 9))
+        assert [revision for each in found.changes() for revision in each.revisions] == list(range(3, 9))
     assert [each.revision for each in HistoryReader(archive, key_rows).changes(HistoryQuery())] == list(range(2, 9))
     assert not find_gaps(archive.catalog)
 

@@ -18,11 +18,11 @@ from pyetcd.cli.snapshot import BAD_ARGUMENTS, FAILED, main
 from pyetcd.go_compat.sizes import human_bytes
 from pyetcd.server.bootstrap import identity
 from pyetcd.server.datadir import revision_bump
-from pyetcd.server.datadir.import_snapshot import write_snapshot
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.revision import main_key, pack, to_key
 from pyetcd.storage.bbolt.page import PAGE_SIZE, Row
 from pyetcd.storage.bbolt.reader import leaf_rows
+from pyetcd.storage.bbolt.snapshot_file import write_snapshot
 from pyetcd.storage.bbolt.writer import BboltImage
 from pyetcd.storage.data_directory import lock_directory
 from pyetcd.storage.rocksdb_backend import RocksBackend

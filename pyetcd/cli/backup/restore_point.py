@@ -10,7 +10,7 @@ from contextlib import AbstractContextManager
 from pathlib import Path
 
 from pyetcd.backup.archive import Archive
-from pyetcd.backup.change_file_format import Change
+from pyetcd.backup.change_file_format import Writes
 from pyetcd.backup.errors import BackupError, CorruptArchive
 from pyetcd.backup.file_names import BaseSnapshot
 from pyetcd.backup.restore_point import RestorePoint, open_with_fallback
@@ -75,13 +75,14 @@ class ProgressLine:
         self._next = 0.0
         self._is_shown = sys.stderr.isatty()
 
-    def track(self, changes: Iterator[Change], last: int) -> Iterator[Change]:
+    def track(self, changes: Iterator[Writes], last: int) -> Iterator[Writes]:
         """Yield the changes unmodified, and show the progress. ``last`` is the revision being restored."""
         for each in changes:
             if self._is_shown and time.monotonic() >= self._next:
                 self._next = time.monotonic() + REFRESH_SECONDS
                 if can_redraw(sys.stderr):
-                    print(f"\rrestoring revision {each[0]} of {last}", end="\033[K", file=sys.stderr, flush=True)
+                    text = f"\rrestoring revision {each.revisions[0]} of {last}"
+                    print(text, end="\033[K", file=sys.stderr, flush=True)
             yield each
         if can_redraw(sys.stderr):
             print("\r", end="\033[K", file=sys.stderr, flush=True)
@@ -101,7 +102,7 @@ def to_server_state(
     leases = restore_point.leases
     check_snapshot_revision(restore_point.archive, restore_point.plan.base, restore_point.base_path)
 
-    def changes() -> Iterator[Change]:
+    def changes() -> Iterator[Writes]:
         return progress.track(restore_point.changes(), restore_point.revision) if progress else restore_point.changes()
 
     return PastState(

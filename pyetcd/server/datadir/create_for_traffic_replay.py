@@ -26,7 +26,6 @@ from pyetcd.errors import DiskFailure, sentence
 from pyetcd.member.applier import CONF_STATE, CONSISTENT_INDEX, TERM
 from pyetcd.pb import auth_pb2, lease_pb2, metadata_pb2
 from pyetcd.server.datadir.etcd_directory import etcd_database_path
-from pyetcd.server.datadir.import_snapshot import write_snapshot
 from pyetcd.server.datadir.offline_wal import OfflineWal
 from pyetcd.server.datadir.restore import FIRST_INDEX, FIRST_TERM
 from pyetcd.state.auth.records import ENABLED_KEY
@@ -35,7 +34,7 @@ from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.compaction import FINISHED, SCHEDULED
 from pyetcd.storage.bbolt.page import Row
 from pyetcd.storage.bbolt.reader import BboltReader, CorruptBboltFile
-from pyetcd.storage.bbolt.snapshot_file import DIGEST_BYTES, check_digest, has_digest
+from pyetcd.storage.bbolt.snapshot_file import DIGEST_BYTES, check_digest, has_digest, write_snapshot
 from pyetcd.storage.file_ops import FileOps
 from pyetcd.storage.wal import create_wal
 from pyetcd.storage.wal_reader import read_wal

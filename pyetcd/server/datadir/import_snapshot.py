@@ -6,14 +6,12 @@ is either a snapshot of the source, or keys that were read from the source.
 
 from __future__ import annotations
 
-import hashlib
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import partial
 from itertools import islice
 from pathlib import Path
 
-from pyetcd.errors import naming
 from pyetcd.operations.config.config import Config
 from pyetcd.pb import auth_pb2 as authpb
 from pyetcd.pb import kv_pb2 as kvpb
@@ -27,7 +25,7 @@ from pyetcd.state.mvcc.compaction import FINISHED, SCHEDULED
 from pyetcd.state.mvcc.revision import TOMBSTONE, from_key, main_key, pack, to_key
 from pyetcd.storage.bbolt.page import Row
 from pyetcd.storage.bbolt.reader import BboltReader
-from pyetcd.storage.bbolt.writer import BboltImage
+from pyetcd.storage.bbolt.snapshot_file import write_snapshot
 
 RECENT_CHANGES = 8  # the number of recent changes that identify this history
 MAX_SCANNED_ROWS = 10_000  # the maximum number of rows to search for those changes
@@ -172,11 +170,3 @@ def _buckets(
         yield from sorted((record_key(each), Lease(each, ttl).to_record()) for each, ttl in leases.items())
     elif bucket == Bucket.AUTH:
         yield REVISION_KEY, (1).to_bytes(8, "big")
-
-
-def write_snapshot(path: Path, rows: Callable[[str], Iterable[Row]]) -> None:
-    """Write a snapshot file followed by its SHA-256 digest, as etcd's tools do."""
-    with naming(path), open(path, "w+b") as file:
-        BboltImage(Bucket, rows).write_to(file)
-        file.seek(0)
-        file.write(hashlib.file_digest(file, "sha256").digest())

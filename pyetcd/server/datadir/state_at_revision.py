@@ -11,34 +11,39 @@ removes those revisions.
 from __future__ import annotations
 
 import os
+from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator, Mapping, Set
 from dataclasses import dataclass, field
 from errno import EEXIST
 from itertools import chain, compress, islice, repeat, takewhile
+from operator import itemgetter
 from pathlib import Path
 from struct import Struct
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from pyetcd.base.durable_files import sync_directory
 from pyetcd.errors import naming
+from pyetcd.pb.columns import integer_column
 from pyetcd.pb.kv_pb2 import Event, KeyValue
-from pyetcd.server.datadir.import_snapshot import write_snapshot
 from pyetcd.state.lease.lease import Lease, from_record, record_key
-from pyetcd.state.mvcc.backend import Bucket
+from pyetcd.state.mvcc.backend import Bucket, in_batches
 from pyetcd.state.mvcc.compaction import SCHEDULED
 from pyetcd.state.mvcc.key_value_codec import encode_tombstone, key_of_body
 from pyetcd.state.mvcc.revision import from_key, main_key, main_revision
 from pyetcd.storage.bbolt.page import Row
 from pyetcd.storage.bbolt.reader import BboltReader
-from pyetcd.storage.bbolt.snapshot_file import STORAGE_VERSION
+from pyetcd.storage.bbolt.snapshot_file import STORAGE_VERSION, write_snapshot
 
-DELETE = 1
 PUT_BYTES = 17
 """The length of the row key of a put. The row key of a delete is one byte longer."""
 FALLBACK_TTL = 60
 """The TTL in seconds to use for a lease that expired or was revoked before its TTL could be queried."""
 NEWEST_CHANGES, NEWEST_BYTES = 32, 1 << 18
 _ROW_KEY = Struct(">QcQ")
+_BATCH_ROWS = 1000
+
+type Writes = tuple[list[int], list[int], list[bytes]]
+"""The revision, the type and the encoded KeyValue of each event in some consecutive revisions."""
 
 
 class SnapshotRevisions(NamedTuple):
@@ -127,8 +132,7 @@ class PastState:
     Attributes:
         snapshot: The snapshot file to start from. The snapshot may be newer than ``revision``, provided that
             ``revision`` has not been compacted in the snapshot.
-        changes: A function that returns the changes after the snapshot as ``(revision, events)`` pairs in ascending
-            order. Each event is an mvccpb.Event.
+        changes: A function that returns the changes after the snapshot, in ascending order.
         revision: The revision to rebuild.
         compacted: The compact revision of the rebuilt database.
         lease_ttls: Lease TTLs in seconds, by lease ID. These TTLs override the TTLs in the snapshot.
@@ -141,7 +145,7 @@ class PastState:
     """
 
     snapshot: Path
-    changes: Callable[[], Iterable[tuple[int, Iterable[Any]]]]
+    changes: Callable[[], Iterable[Writes]]
     revision: int
     compacted: int
     lease_ttls: Mapping[int, int] = field(default_factory=dict)
@@ -162,7 +166,7 @@ class PastState:
         """
         if bucket == Bucket.KEY:
             marker = [(main_key(self.revision + self.bump), b"")] if self.bump else []
-            return chain(self._keys(), marker)
+            return chain(chain.from_iterable(self._kept_rows()), marker)
         with BboltReader(str(self.snapshot)) as reader:
             rows = [] if bucket == Bucket.ALARM else list(reader.rows(bucket))  # an alarm would block writes
         if bucket == Bucket.LEASE:
@@ -183,54 +187,51 @@ class PastState:
         begin, stop = main_key(compacted), main_key(min(compacted, self.revision) + 1)
         newest: dict[bytes, int] = {}  # the number of each key's latest row, or 0 if that is not kept
         count = 0
-        with BboltReader(str(self.snapshot)) as reader:
-            for row, body in reader.rows(Bucket.KEY):
-                if row >= stop:
-                    break
-                count += 1
-                newest[key_of_body(body)] = count if len(row) == PUT_BYTES or row >= begin else 0
-            else:
-                for revision, events in self.changes():
-                    if revision > compacted:
-                        break
-                    for event in events:
-                        count += 1
-                        newest[event.kv.key] = count if event.type != DELETE or revision == compacted else 0
+        for row, body in chain.from_iterable(self._rows_before(stop)):
+            count += 1
+            newest[key_of_body(body)] = count if len(row) == PUT_BYTES or row >= begin else 0
         flags = bytearray(count + 1)
         for number in newest.values():
             flags[number] = True
         return flags[1:]
 
-    def _keys(self) -> Iterator[Row]:
-        """Yield the rows of the ``key`` bucket. The position of an event in its transaction is its sub-revision."""
+    def _rows_before(self, stop: bytes) -> Iterator[list[Row]]:
+        """Yield batches of the rows of the ``key`` bucket before the row key ``stop``, including compacted rows."""
+        with BboltReader(str(self.snapshot)) as reader:
+            for rows in chain(in_batches(reader.rows(Bucket.KEY), _BATCH_ROWS), self._later_rows()):
+                if rows[-1][0] >= stop:
+                    yield rows[: bisect_left(rows, stop, key=itemgetter(0))]
+                    return
+                yield rows
+
+    def _later_rows(self) -> Iterator[list[Row]]:
+        """Convert the changes to rows. The position of an event in its transaction is its sub-revision."""
+        for revisions, types, bodies in self.changes():
+            rows, current, sub = [], 0, 0
+            for revision, is_delete, body in zip(revisions, types, bodies, strict=True):
+                current, sub = revision, sub + 1 if revision == current else 0
+                row_key = _ROW_KEY.pack(revision, b"_", sub)
+                rows.append((row_key + b"t", encode_tombstone(key_of_body(body))) if is_delete else (row_key, body))
+            yield rows
+
+    def _kept_rows(self) -> Iterator[list[Row]]:
+        """Yield the rows of the ``key`` bucket in batches, and record the lease of each key."""
         if self.omit_compacted and self._retained is None:
             self._retained = self._find_retained()
         self._bound.clear()
-        stop, is_kept = main_key(self.revision + 1), chain(self._retained or (), repeat(True))
-        with BboltReader(str(self.snapshot)) as reader:
-            for row in compress(reader.rows(Bucket.KEY), is_kept):
-                if row[0] >= stop:
-                    return
-                kv = KeyValue.FromString(row[1])
-                if kv.lease or self._bound:
-                    self._bind(kv.key, kv.lease)
-                yield row
-        for revision, events in self.changes():
-            for sub, event in compress(enumerate(events), is_kept):
-                kv, row_key = event.kv, _ROW_KEY.pack(revision, b"_", sub)
-                if event.type == DELETE:
-                    self._bind(kv.key, 0)
-                    yield row_key + b"t", encode_tombstone(kv.key)
-                    continue
-                if kv.lease or self._bound:
-                    self._bind(kv.key, kv.lease)
-                yield row_key, kv.SerializeToString()
+        is_kept = chain(self._retained or (), repeat(True))
+        for batch in self._rows_before(main_key(self.revision + 1)):
+            rows = list(compress(batch, is_kept))
+            self._bind([body for _, body in rows])
+            yield rows
 
-    def _bind(self, key: bytes, lease: int) -> None:
-        if lease:
-            self._bound[key] = lease
-        else:
-            self._bound.pop(key, None)
+    def _bind(self, bodies: list[bytes]) -> None:
+        leases = integer_column(bodies, KeyValue.LEASE_FIELD_NUMBER)
+        if self._bound or any(leases):
+            latest = dict(zip(map(key_of_body, bodies), leases, strict=True))
+            for key in latest.keys() & self._bound.keys():
+                del self._bound[key]
+            self._bound.update(filter(itemgetter(1), latest.items()))
 
     def _leases(self, rows: list[Row]) -> Iterator[Row]:
         """Yield the rows of the rebuilt ``lease`` bucket. ``rows`` are the rows of the snapshot's ``lease`` bucket."""

@@ -7,18 +7,21 @@ from __future__ import annotations
 
 import hashlib
 import os
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from itertools import chain
+from pathlib import Path
 from typing import Final
 
 from google_crc32c import extend
 
+from pyetcd.errors import naming
 from pyetcd.state.mvcc.backend import Bucket, in_batches
 from pyetcd.state.mvcc.key_value_codec import key_of_body
 from pyetcd.state.mvcc.revision import TOMBSTONE, from_key, main_revision
 from pyetcd.storage.bbolt.page import Row
 from pyetcd.storage.bbolt.reader import BboltReader, CorruptBboltFile
+from pyetcd.storage.bbolt.writer import BboltImage
 
 DIGEST_BYTES: Final = 32
 _SECTOR: Final = 512  # page sizes are multiples of this, so the file size reveals a digest
@@ -45,6 +48,14 @@ def with_digest(pieces: Iterable[bytes]) -> Iterator[bytes]:
         digest.update(piece)
         yield piece
     yield digest.digest()
+
+
+def write_snapshot(path: Path, rows: Callable[[str], Iterable[Row]]) -> None:
+    """Write a snapshot file followed by its SHA-256 digest, as etcd's tools do."""
+    with naming(path), open(path, "w+b") as file:
+        BboltImage(Bucket, rows).write_to(file)
+        file.seek(0)
+        file.write(hashlib.file_digest(file, "sha256").digest())
 
 
 def has_digest(path: str) -> bool:
@@ -75,7 +86,7 @@ def read_status(path: str) -> SnapshotStatus:
     Raises OSError if the file cannot be read.
     """
     with BboltReader(path) as reader:
-        reader.check()
+        reader.check(read_later=Bucket.KEY)
         crc, keys, version = 0, _Keys(), ""
         for name in reader.buckets:
             crc = extend(crc, name.encode())

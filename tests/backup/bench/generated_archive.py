@@ -22,11 +22,11 @@ from pyetcd.backup.time_to_revision import RevisionTimestamp
 
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.kv_pb2 import Event, KeyValue
-from pyetcd.server.datadir.import_snapshot import write_snapshot
 from pyetcd.server.datadir.state_at_revision import key_rows
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.compaction import FINISHED, SCHEDULED
 from pyetcd.state.mvcc.revision import main_key
+from pyetcd.storage.bbolt.snapshot_file import write_snapshot
 from tests.backup.recorded import CLUSTER, NOON
 
 KEYS, NAMESPACES, PER_SECOND, VALUE_BYTES = 20_000, 100, 50, 2000

@@ -21,9 +21,9 @@ from pyetcd.cli.backup.serve_subprocess import BackupServeProcess
 from pyetcd.launch.etcd_process import PYETCD, EtcdProcess
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.kv_pb2 import Event, KeyValue
-from pyetcd.server.datadir.import_snapshot import write_snapshot
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.revision import main_key
+from pyetcd.storage.bbolt.snapshot_file import write_snapshot
 from tests.backup.archiver import BackupProcess
 from tests.backup.bench.recording import peak_memory
 from tests.backup.load import Load

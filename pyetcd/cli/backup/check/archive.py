@@ -12,7 +12,7 @@ from functools import partial
 from typing import NamedTuple, TypeVar
 
 from pyetcd.backup.archive import Archive, read_with_retries
-from pyetcd.backup.change_file_format import iter_changes
+from pyetcd.backup.change_file_format import read_writes
 from pyetcd.backup.errors import ArchiveFileMissing, CorruptArchive, NotRestorable
 from pyetcd.backup.file_names import BaseSnapshot, ChangeFile
 from pyetcd.backup.gaps import Gap, find_gaps
@@ -167,8 +167,7 @@ def _check_change_files(archive: Archive, on_hash: Callable[[RecordedHash], obje
                 for path, block in archive.read_blocks(changes):
                     for source_hash in block.hashes:
                         on_hash(RecordedHash(changes.timeline, source_hash))
-                    for _ in iter_changes(block, path):
-                        pass
+                    read_writes(block, path)
         except CorruptArchive as damage:
             yield str(damage)
 
