@@ -11,7 +11,6 @@ from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
 from pyetcd.base.installation import install_command
-from pyetcd.remote_cluster.recent_errors import ErrorTracker
 
 from ..errors import BackupError
 from .archive_metadata import check_archive_matches, create_cipher, lock_archive, require_metadata
@@ -22,6 +21,8 @@ from .spool_directory import SpoolDirectory, default_spool
 from .storage import Storage
 
 if TYPE_CHECKING:
+    from pyetcd.remote_cluster.recent_errors import ErrorTracker
+
     from .bucket.bucket import BucketStorage
 
 SCHEMES = ("s3://", "gs://", "az://")

@@ -19,8 +19,7 @@ from pyetcd.go_compat.flag_values import ValueSyntaxError, parse_bool, parse_uin
 from pyetcd.go_compat.sizes import human_bytes
 from pyetcd.operations.config.initial_cluster import single_node_cluster
 from pyetcd.operations.config.urls import parse_url, parse_urls
-from pyetcd.server.datadir.offline_reader import CannotReadMember
-from pyetcd.server.datadir.restore import RestoreError, RestoreOptions, restore
+from pyetcd.server.datadir.errors import CannotReadMember, RestoreError
 from pyetcd.server.datadir.revision_bump import CLOCK, Bump
 from pyetcd.storage.bbolt.reader import CorruptBboltFile
 from pyetcd.storage.bbolt.snapshot_file import SnapshotStatus, check_digest, has_digest, read_status
@@ -187,6 +186,8 @@ def _status(args: argparse.Namespace) -> int:
 
 
 def _restore(args: argparse.Namespace) -> int:
+    from pyetcd.server.datadir.restore import RestoreOptions, restore
+
     if bool(args.bump_revision) != args.mark_compacted:
         print("Error: --mark-compacted required if --bump-revision > 0", file=sys.stderr)
         return BAD_ARGUMENTS

@@ -19,8 +19,9 @@ from pyetcd.du.database import CannotMeasure, Database, measure_backend, measure
 from pyetcd.errors import DiskFailure
 from pyetcd.remote_cluster.errors import ClusterError
 from pyetcd.server.datadir.classify import DirKind, classify_directory
+from pyetcd.server.datadir.errors import CannotReadMember
 from pyetcd.server.datadir.etcd_directory import etcd_database_path
-from pyetcd.server.datadir.offline_reader import CannotReadMember, copy_member
+from pyetcd.server.datadir.offline_reader import copy_member
 from pyetcd.storage.bbolt.reader import CorruptBboltFile
 from pyetcd.storage.bbolt.snapshot_file import check_digest, has_digest
 from pyetcd.storage.data_directory import DirectoryInUse

@@ -17,10 +17,11 @@ from pyetcd.consensus.raft.wal_records import with_min_term
 from pyetcd.member.applier import CONF_STATE, CONSISTENT_INDEX, TERM
 from pyetcd.server.bootstrap import identity
 from pyetcd.server.datadir.classify import DirKind, classify_directory
+from pyetcd.server.datadir.errors import CannotReadMember
 from pyetcd.server.datadir.etcd_directory import etcd_database_path, etcd_wal_path
 from pyetcd.server.datadir.hide_from_etcd import hide_from_etcd, snapshot_files, unused_path
 from pyetcd.server.datadir.import_etcd import import_path
-from pyetcd.server.datadir.offline_reader import CannotReadMember, copy_member, wal_path
+from pyetcd.server.datadir.offline_reader import copy_member, wal_path
 from pyetcd.server.datadir.offline_wal import write_wal_after
 from pyetcd.server.datadir.origin import DirectoryOrigin, read_origin
 from pyetcd.server.datadir.raft_members import RaftSnapshot

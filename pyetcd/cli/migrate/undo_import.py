@@ -30,7 +30,7 @@ def add_undo_import(group: CommandParser) -> None:
 def run_undo_import(args: argparse.Namespace) -> int:
     require_rocksdb()
     from pyetcd.migrate.errors import MigrateError
-    from pyetcd.server.datadir.offline_reader import CannotReadMember
+    from pyetcd.server.datadir.errors import CannotReadMember
     from pyetcd.server.undo_import import undo_import
 
     exit_on_termination()

@@ -10,6 +10,7 @@ from contextlib import ExitStack, contextmanager
 from pyetcd.base.file_checks import is_dir, is_file
 from pyetcd.member.applier import CONSISTENT_INDEX
 from pyetcd.server.datadir.classify import IMPORT_DIRECTORY, DirClassification, DirKind, classify_directory
+from pyetcd.server.datadir.errors import CannotReadMember
 from pyetcd.server.datadir.etcd_directory import EtcdDirectory, InUse, UnusableDirectory, etcd_database_path
 from pyetcd.server.datadir.import_etcd import check_unchanged, copy_rows, import_path
 from pyetcd.state.mvcc.backend import Bucket
@@ -20,10 +21,6 @@ from pyetcd.storage.recovery import recover
 from pyetcd.storage.replace_database import current_database
 from pyetcd.storage.rocksdb_backend import RocksBackend
 from pyetcd.storage.wal_reader import CorruptWal, WalContents, list_segments
-
-
-class CannotReadMember(Exception):
-    """The directory is in use, is corrupt or contains no member. The message gives the reason."""
 
 
 @contextmanager
