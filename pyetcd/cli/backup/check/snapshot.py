@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
+from functools import cache
 from pathlib import Path
 
 from pyetcd.backup.prefix_grouping import prefix_for_key
@@ -57,8 +58,10 @@ def count_keys(path: Path, findings: Findings) -> Counter[str]:
 
 def _by_prefix(path: Path) -> tuple[Counter[str], Counter[str]]:
     last = {kv.key: 0 if is_delete else len(kv.key) + len(kv.value) for is_delete, kv in key_rows(path)}
-    keys, sizes = Counter[str](), Counter[str]()
-    for prefix, size in ((prefix_for_key(key), size) for key, size in last.items() if size):
-        keys[prefix] += 1
-        sizes[prefix] += size
+    keys, sizes, prefix_for_directory = Counter[str](), Counter[str](), cache(prefix_for_key)
+    for key, size in last.items():
+        if size:
+            prefix = prefix_for_directory(key[: key.rfind(b"/") + 1])
+            keys[prefix] += 1
+            sizes[prefix] += size
     return keys, sizes

@@ -8,9 +8,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from google.protobuf.message import DecodeError
+
+from pyetcd.pb.kv_pb2 import KeyValue
 from pyetcd.server.datadir.check.report import Part, Progress, format_key
 from pyetcd.state.mvcc.backend import Rows
-from pyetcd.state.mvcc.key_value_codec import decode, encode_tombstone, frame, key_of_body
+from pyetcd.state.mvcc.key_value_codec import encode_tombstone, key_of_body
 from pyetcd.state.mvcc.revision import TOMBSTONE, format_revision, from_key, main_revision
 
 
@@ -52,7 +55,7 @@ def _check_row(raw: bytes, body: bytes, history: RowHistory, part: Part) -> None
             _check_tombstone(packed, body, history, part)
         elif body:  # a restore with a revision bump writes an empty row
             _check_record(packed, body, history, part)
-    except (ValueError, IndexError):
+    except (DecodeError, ValueError, IndexError):
         part.add_problem(f"revision {format_revision(packed)}: cannot decode the record")
 
 
@@ -64,21 +67,24 @@ def _check_tombstone(packed: int, body: bytes, history: RowHistory, part: Part) 
 
 
 def _check_record(packed: int, body: bytes, history: RowHistory, part: Part) -> None:
-    record = decode(frame(body))
-    where = f"revision {format_revision(packed)}, key {format_key(record.key)}"
-    main = main_revision(packed)
-    if not record.key or record.mod_revision != main:
-        part.add_problem(
-            f"{where}: the record has an empty key or a wrong mod revision (found {record.mod_revision}, expected "
-            f"{main})"
+    record = KeyValue.FromString(body)
+    record.DiscardUnknownFields()
+    if record.SerializeToString() != body:  # The server finds the fields by their position.
+        raise DecodeError
+    key, main, problems = record.key, main_revision(packed), []
+    if not key or record.mod_revision != main:
+        problems.append(
+            f"the record has an empty key or a wrong mod revision (found {record.mod_revision}, expected {main})"
         )
     created, version = record.create_revision, record.version
     if not 0 < created <= main or version < 1 or (version == 1 and created != main):
-        part.add_problem(f"{where}: invalid combination of version {version} and create revision {created}")
-    before = history.newest.get(record.key)
+        problems.append(f"invalid combination of version {version} and create revision {created}")
+    before = history.newest.get(key)
     if before is not None and (created, version) != (before[0], before[1] + 1):
-        part.add_problem(
-            f"{where}: version {version} (create revision {created}) cannot follow "
+        problems.append(
+            f"version {version} (create revision {created}) cannot follow "
             f"version {before[1]} (create revision {before[0]})"
         )
-    history.newest[record.key] = (created, version, record.lease)
+    for problem in problems:
+        part.add_problem(f"revision {format_revision(packed)}, key {format_key(key)}: {problem}")
+    history.newest[key] = (created, version, record.lease)
