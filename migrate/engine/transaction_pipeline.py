@@ -187,7 +187,7 @@ class Window:
             while self._in_flight or (self._unsent and not self._is_ending):
                 delay = self._delay()
                 if self._in_flight and self._has_response(delay):
-                    self._receive()
+                    self._receive(is_within_gap=bool(delay))
                     self._is_ending |= time.monotonic() > deadline
                 else:
                     self._send()
@@ -237,7 +237,8 @@ class Window:
         self._in_flight.append(_Request(number, future, self._sent_at, is_due))
         self._bytes += txn.size
 
-    def _receive(self) -> None:
+    def _receive(self, *, is_within_gap: bool = False) -> None:
+        """Handle the oldest request. ``is_within_gap`` says that its response has come before the end of a gap."""
         request = self._in_flight.popleft()
         self._bytes -= self._transactions[request.number].size
         if (error := request.future.exception()) is not None:
@@ -249,7 +250,7 @@ class Window:
         self.term = max(self.term, response.header.raft_term)
         if response.succeeded:
             self._applied[request.number] = response
-            if not request.is_due or self._gap.seconds > time.monotonic() - request.sent_at:
+            if not request.is_due or is_within_gap:  # A gap that is longer than a round trip must shrink.
                 self._gap.record_success()
         elif request.is_due:
             self._is_ending = True

@@ -25,6 +25,7 @@ from .sockets import open_socket
 
 MAX_CALLS = 1_000_000  # A connection has a limited number of stream IDs.
 MAX_RESPONSE = 1 << 30
+SOCKET_TICK = 0.001  # The timeout of a socket is rounded up to a multiple of this.
 BUFFER_BYTES = 1 << 15  # Requests that arrive together cost both sides less CPU time.
 
 
@@ -52,12 +53,19 @@ class PendingCall:
         if timeout is None:
             self._connection.wait_until(lambda: self.status is not None, self.deadline)
         elif self.status is None:
-            if timeout:
-                time.sleep(timeout)  # The timeout of a socket is rounded up to milliseconds.
-            self._connection.read(0.0)
+            self._wait(timeout)
         if self.status is None:
             raise grpc.FutureTimeoutError
         return None if self.status.code() is grpc.StatusCode.OK else self.status
+
+    def _wait(self, seconds: float) -> None:
+        end = time.monotonic() + seconds
+        while self.status is None and (left := end - time.monotonic()) > SOCKET_TICK:
+            self._connection.read(left - SOCKET_TICK)
+        if self.status is None:
+            if (left := end - time.monotonic()) > 0:
+                time.sleep(left)
+            self._connection.read(0.0)
 
     def result(self) -> bytes:
         if (error := self.exception()) is not None:

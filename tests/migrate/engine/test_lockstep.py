@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+import time
 from collections.abc import Sequence
 from contextlib import nullcontext
 from unittest.mock import Mock
@@ -195,6 +196,15 @@ def test_gap_settles_just_above_the_gap_that_prevents_reordering(needed):
     for _ in range(1000):
         gap.record_reordering(0.03) if gap.seconds < needed else gap.record_success()
     assert 0.9 * needed < gap.seconds < 1.5 * needed
+
+
+def test_gap_that_is_longer_than_a_round_trip_shrinks(monkeypatch):
+    gap, respond = Gap(), Future.exception
+    gap.seconds = 0.01
+    monkeypatch.setattr("pyetcd.migrate.engine.transaction_pipeline.Gap", lambda: gap)
+    monkeypatch.setattr(Future, "exception", lambda self, timeout=None: time.sleep(timeout or 0) or respond(self))
+    assert len(list(write_all(Cluster(), PUTS[:10]))) == 10
+    assert gap.seconds < 0.01
 
 
 def test_requests_have_no_gap_until_one_is_reordered_and_lose_it_again():
