@@ -184,9 +184,7 @@ nav:
           - concepts/how-migration-works.md
           - concepts/how-replay-works.md
           - concepts/how-conformance-works.md
-          - concepts/how-the-control-plane-works.md
           - concepts/how-the-client-works.md
-          - concepts/how-the-value-cache-works.md
       - Test results:
           - concepts/verification.md
           - concepts/other-servers.md
