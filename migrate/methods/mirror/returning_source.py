@@ -14,13 +14,13 @@ WATCHED = (
     "does, so do not start the old members again"
 )
 FENCED = (
-    "fenced: the old cluster has responded after the promotion, and its CORRUPT alarm now blocks all requests. To read "
-    "the writes that the mirror lacks, disconnect its clients, and run 'etcdctl alarm disarm' there"
+    "fenced: the old cluster has responded after the promotion, and its CORRUPT alarm now blocks all writes. It still "
+    "serves outdated reads, so disconnect its clients. You can read the writes that the mirror lacks there"
 )
 
 
 def fence_returning_source(identity: ClusterIdentity, state_file: StateFile, log: Log) -> None:
-    """Raise the CORRUPT alarm once. Unlike the other fences, it stops root, deletions and outdated reads."""
+    """Raise the CORRUPT alarm once. Unlike the other fences, it stops both root and deletions."""
     report, source = state_file.get("cutover", {}), identity.client
     # Without a fingerprint, any empty cluster would pass for the source.
     if report.get("old_cluster") != WATCHED or not identity.fingerprint:
