@@ -12,7 +12,7 @@ from ..case_format.requests import compare_and_swap_txn
 from .history import CONFLICT, Operation, WatchHistory
 from .workload import Client, WorkloadConfig
 
-OWN_KEY_SHARE = 0.15
+OWN_KEY_SHARE = 0.15  # On a client's own key, no other write can explain a conflict.
 
 
 class KubernetesClient(Client):

@@ -1,4 +1,8 @@
-"""Find out how a destination relates to its origin: whether it is the same cluster, a copy, or unrelated."""
+"""Find out how a destination relates to its origin: whether it is the same cluster, a copy, or unrelated.
+
+The test for a loop runs when a move or an export starts or resumes, and again while the primary repeats values that
+were just replicated.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,8 @@
 """The time limit that all reads of uncached values share in each event loop iteration.
 
 A request that needs a value after the limit waits in one queue. Other requests never enter that queue.
+Committed writes and lagging watchers still advance by one step in every iteration, and their reads count against the
+limit. The limit does not apply to compactions and hash checks.
 """
 
 from __future__ import annotations
