@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from functools import cache
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
-from pyetcd.launch.certificates import Authority, CertKeyPair
 from pyetcd.launch.temp_directory import TemporaryFolder
+
+if TYPE_CHECKING:
+    from pyetcd.launch.certificates import CertKeyPair
 
 CLIENT_AUTH = "--client-cert-auth"
 CLIENT_NAME = "root"
@@ -33,6 +35,8 @@ def _directory() -> TemporaryFolder:
 
 @cache
 def _generate() -> tuple[CertKeyPair, TLSFiles]:
+    from pyetcd.launch.certificates import Authority  # cryptography is slow to import
+
     authority = Authority(_directory().path)
     return authority.server(), TLSFiles(authority.file, *authority.issue("client", CLIENT_NAME))
 
