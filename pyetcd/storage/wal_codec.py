@@ -82,11 +82,16 @@ class RecordEncoder:
 
     def record(self, kind: RecordType, data: bytes = b"") -> bytes:
         """Encode one record, including its length field and its padding."""
-        self.crc = crc = extend_crc(self.crc, data)
+        return b"".join(self._pieces(kind, b"", data))
+
+    def _pieces(self, kind: RecordType, head: bytes, data: bytes) -> list[bytes]:
+        """Encode the record of ``head + data`` as several byte strings, without copying ``data``."""
+        self.crc = crc = extend_crc(extend_crc(self.crc, head), data)
         message = b"\x08" + varint(kind) + b"\x10" + varint(crc)
-        if data:
-            message += b"\x1a" + varint(len(data)) + data
-        return length_field(len(message)) + message + _PADS[len(message) & 7]
+        if head or data:
+            message += b"\x1a" + varint(len(head) + len(data)) + head
+        size = len(message) + len(data)
+        return [length_field(size) + message, data, _PADS[size & 7]]
 
     def entries(self, entries: Iterable[Entry], out: list[bytes]) -> None:
         """Encode one record per entry, and append the resulting byte strings to ``out``.
@@ -100,14 +105,17 @@ class RecordEncoder:
             data, index = entry.data, entry.index
             size = len(data)
             if entry.type or not 0 < size < _COMMON:
-                body = encode_entry(entry)
-            else:
-                if entry.term != term or index >> 14 != high:
-                    self._term = term = entry.term
-                    self._high = high = index >> 14
-                    self._head = head = b"\x10" + varint(term) + b"\x18"
-                    self._after_index = after_index = (varint(high) if high else b"") + b'"'
-                body = b"".join((head, low[index & 16383] if high else varint(index), after_index, small[size], data))
+                self.crc = crc
+                fields_before = encode_entry(Entry(entry.term, index, entry.type, b""))
+                out += self._pieces(RecordType.ENTRY, fields_before + (b'"' + varint(size) if size else b""), data)
+                crc = self.crc
+                continue
+            if entry.term != term or index >> 14 != high:
+                self._term = term = entry.term
+                self._high = high = index >> 14
+                self._head = head = b"\x10" + varint(term) + b"\x18"
+                self._after_index = after_index = (varint(high) if high else b"") + b'"'
+            body = b"".join((head, low[index & 16383] if high else varint(index), after_index, small[size], data))
             crc = extend_crc(crc, body)
             code = low[crc & 16383] + low[crc >> 14 & 16383] + small[crc >> 28] if crc >> 28 else varint(crc)
             size = len(body)

@@ -50,7 +50,10 @@ def parse(body: bytes) -> SimplePut | None:
     if length > 0x7F:
         high = body[start]
         if high > 0x7F:
-            return None
+            start += 1
+            if start == size or body[start] > 0x7F:
+                return None
+            high += (body[start] << 7) - 0x80
         length += (high << 7) - 0x80
         start += 1
     end = start + length

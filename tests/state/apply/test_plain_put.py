@@ -24,12 +24,25 @@ puts = st.builds(
 def test_fast_parser_agrees_with_protobuf_on_a_put_with_a_small_key_and_value(r: rpc.PutRequest) -> None:
     """The fast parser returns None for a larger key or value."""
     put = parse(r.SerializeToString())
-    if len(r.key) < 128 and len(r.value) < 16384:
+    if len(r.key) < 128 and len(r.value) < 1 << 21:
         assert put is not None
         assert [getattr(put, name) for name in FIELDS] == [getattr(r, name) for name in FIELDS]
         assert put.ByteSize() == r.ByteSize()
     else:
         assert put is None
+
+
+@pytest.mark.parametrize("lease", [0, 7])
+def test_fast_parser_accepts_a_value_only_if_its_length_fits_in_three_bytes(lease):
+    largest = rpc.PutRequest(key=b"k", value=b"v" * ((1 << 21) - 1), lease=lease)
+    put = parse(largest.SerializeToString())
+    assert (put.value, put.lease) == (largest.value, lease)
+    assert parse(rpc.PutRequest(key=b"k", value=bytes(1 << 21), lease=lease).SerializeToString()) is None
+
+
+def test_fast_parser_declines_a_put_that_ends_inside_the_length_of_its_value():
+    body = rpc.PutRequest(key=b"k", value=bytes(20_000)).SerializeToString()
+    assert [parse(body[:size]) for size in range(10)] == [None] * 10
 
 
 @pytest.mark.parametrize(
