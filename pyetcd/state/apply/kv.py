@@ -18,19 +18,20 @@ from pyetcd.state.mvcc.store import Store
 
 def to_query(r: rpc.RangeRequest) -> Query:
     """Convert a RangeRequest to a Query for the store."""
+    # Keyword arguments would make this call much slower.
     return Query(
-        key=r.key,
-        end=r.range_end,
-        limit=r.limit,
-        revision=r.revision,
-        order=r.sort_order,
-        target=r.sort_target,
-        keys_only=r.keys_only,
-        count_only=r.count_only,
-        min_mod=r.min_mod_revision,
-        max_mod=r.max_mod_revision,
-        min_create=r.min_create_revision,
-        max_create=r.max_create_revision,
+        r.key,
+        r.range_end,
+        r.limit,
+        r.revision,
+        r.sort_order,
+        r.sort_target,
+        r.keys_only,
+        r.count_only,
+        r.min_mod_revision,
+        r.max_mod_revision,
+        r.min_create_revision,
+        r.max_create_revision,
     )
 
 
@@ -39,7 +40,7 @@ def range_tail(result: RangeResult) -> bytes:
     count = result.count
     tail = b""
     if count:
-        tail = b"\x20" + (bytes((count,)) if count < 0x80 else varint(count))
+        tail = b"\x20" + varint(count)
     return b"\x18\x01" + tail if result.more else tail
 
 

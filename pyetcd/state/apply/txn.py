@@ -14,7 +14,7 @@ As in etcd, a transaction runs in three steps:
 
 from __future__ import annotations
 
-from collections.abc import Generator, Iterable, Iterator, Sequence
+from collections.abc import Generator, Iterator, Sequence
 from itertools import chain
 from typing import Any, Final
 
@@ -256,7 +256,7 @@ def is_read_only(r: Txn) -> bool:
 
 def is_serializable(r: Txn) -> bool:
     """Return whether every Range of a read-only transaction is serializable. An empty transaction is serializable."""
-    return all([op.request_range.serializable for op in (*r.success[:], *r.failure[:])])
+    return all(op.request_range.serializable for op in chain(r.success, r.failure))
 
 
 def read(applier: KVApplier, r: Txn) -> Iterator[ApplyResult | None]:
@@ -297,18 +297,26 @@ def read(applier: KVApplier, r: Txn) -> Iterator[ApplyResult | None]:
 def _read_response(revision: int, succeeded: bool, results: list[RangeResult]) -> ApplyResult:
     """Encode the response of a read-only transaction. A large response is assembled while it is sent."""
     header, body = encode_header(revision), b"\x10\x01" if succeeded else b""
-    is_small = sum([result.kvs.size for result in results]) <= _JOINED_RESPONSE_BYTES
-    if is_small and not any([result.kvs.needs_reads() for result in results]):
-        responses = [tagged(b"\x1a", tagged(b"\x0a", header + each.kvs.join() + range_tail(each))) for each in results]
-        return ApplyResult(revision, body + b"".join(responses))
-    pieces: list[Iterable[bytes]] = []
-    size = 0
-    for result in results:
-        head, tail = header, range_tail(result)
-        for tag in (b"\x0a", b"\x1a"):  # ResponseOp.response_range inside TxnResponse.responses
-            head = tag + varint(len(head) + result.kvs.size + len(tail)) + head
-        pieces.append(chain([head], result.kvs.pieces(), [tail] if tail else []))
-        size += len(head) + result.kvs.size + len(tail)
+    heads, tails = [], [range_tail(result) for result in results]
+    size = values_size = 0
+    for result, tail in zip(results, tails, strict=True):
+        # These are the tags and lengths of ResponseOp.response_range inside TxnResponse.responses.
+        range_size = len(header) + result.kvs.size + len(tail)
+        length = varint(range_size)
+        head = b"".join((b"\x1a", varint(1 + len(length) + range_size), b"\x0a", length, header))
+        heads.append(head)
+        size += len(head) + range_size - len(header)
+        values_size += result.kvs.size
+    parts = zip(heads, [result.kvs for result in results], tails, strict=True)
+    if values_size <= _JOINED_RESPONSE_BYTES and not any([result.kvs.needs_reads() for result in results]):
+        joined = [body]
+        for head, kvs, tail in parts:
+            joined.append(head)
+            for chunk in kvs.chunks:
+                joined += chunk
+            joined.append(tail)
+        return ApplyResult(revision, b"".join(joined))
+    pieces = [chain([head], kvs.pieces(), [tail] if tail else []) for head, kvs, tail in parts]
     return LargeApplyResult(revision, body, (), size, chain.from_iterable(pieces))
 
 
@@ -332,7 +340,8 @@ def _start_ranges(
         ranges: list[Steps] = []
         for op in (r.success if succeeded else r.failure)[:]:
             query = to_query(op.request_range)
-            check_revision(applier.store, query.revision)
+            if query.revision:
+                check_revision(applier.store, query.revision)
             ranges.append(applier.store.range_steps(query))
         # The first step of a generator fixes the revision that it reads, so later writes cannot affect the result.
         return ranges, [next(steps) for steps in ranges]

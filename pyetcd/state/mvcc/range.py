@@ -129,7 +129,7 @@ def range_steps(index: Index, q: Query, current: int) -> Iterator[RangeResult | 
     revision = index.resolve(q.revision, current)
     values = index.values
     if q.plain and revision == current:
-        is_direct = not q.end and not _needs_steps(index, q.key)
+        is_direct = not q.end and not (values.has_overflowed and _needs_steps(index, q.key))
         result = range_at(index, q, current) if is_direct else _plain_range(index, q, current)
         if result.kvs.load is not None:
             result.kvs = yield from ValueLoader(index).read_ahead(result.kvs, q)
