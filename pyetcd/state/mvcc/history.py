@@ -22,6 +22,14 @@ MASK: Final = PARTS - 1
 Revisions = Sequence[int]
 
 
+def put_before(revs: Revisions | None, bound: int) -> int:
+    """Return the last of ``revs`` below the packed revision ``bound``, or 0 if it is a tombstone or there is none."""
+    if not revs or revs[0] >= bound:
+        return 0
+    rev = revs[bisect_left(revs, bound) - 1]
+    return 0 if rev & TOMBSTONE else rev
+
+
 class RevisionMap:
     """A mapping from each key to its earlier revisions.
 
@@ -148,13 +156,7 @@ class History:
         The history does not contain the latest change of an existing key. The caller must therefore look in the key
         tree first, and call this method only if the key is missing from the tree or has changed after ``revision``.
         """
-        revs = self.revs.parts[hash(key) & MASK].get(key)
-        if revs is None:
-            return 0
-        i = bisect_left(revs, revision + 1 << MAIN_SHIFT)
-        if not i or revs[i - 1] & TOMBSTONE:
-            return 0
-        return revs[i - 1]
+        return put_before(self.revs.parts[hash(key) & MASK].get(key), revision + 1 << MAIN_SHIFT)
 
     def position_after(self, revision: int) -> int:
         """Return the position of the first change after ``revision``.
@@ -180,16 +182,22 @@ class History:
         last change is a deletion before ``revision``, the compaction discards the deletion too. For example, if a key
         has puts at revisions 3, 5 and 9, a compaction at revision 7 discards only revision 3.
 
-        Return the removed revisions, and the position at which to continue. The method stops early after about
+        The newest changes come first, because a key's last change removes all of its old revisions at once. Its
+        earlier changes then find no entry, which is cheaper than examining one.
+
+        Return the removed revisions, and the ``stop`` with which to continue. The method stops early after about
         ``limit`` revisions.
         """
         dropped: list[int] = []
         parts, keys, changes = self.revs.parts, self.changed_keys, self.changed_revs
-        for at in range(start - self.trimmed, stop - self.trimmed):
-            key, change = keys[at], changes[at]
+        for at in range(stop - self.trimmed - 1, start - self.trimmed - 1, -1):
+            key = keys[at]
             part = parts[hash(key) & MASK]
             revs = part.get(key)
-            if revs is None or (change <= revs[0] and not change & TOMBSTONE):
+            if revs is None:
+                continue
+            change = changes[at]
+            if change <= revs[0] and not change & TOMBSTONE:
                 continue
             n = len(revs)
             is_current = change > revs[-1]
@@ -206,8 +214,8 @@ class History:
                 dropped += revs[:n]
                 part[key] = revs[n:]
             if len(dropped) >= limit:  # This key may have more revisions to remove.
-                return dropped, at + self.trimmed
-        return dropped, stop
+                return dropped, at + self.trimmed + 1
+        return dropped, start
 
     def trim_changes(self, revision: int, limit: int) -> bool:
         """Remove up to ``limit`` changes older than ``revision`` from ``changed_revs`` and ``changed_keys``.

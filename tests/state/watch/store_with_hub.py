@@ -13,13 +13,13 @@ from tests.state.watch.recorded_sink import RecordedSink
 
 
 class World:
-    """A store without a value cache, with a watch hub and one stream.
+    """A store with a watch hub and one stream. By default, it has no value cache.
 
     The key ``k`` is written ``puts`` times, so the revision is ``puts`` + 1.
     """
 
-    def __init__(self, puts: int = 0, **options: int) -> None:
-        self.store = Store(MemoryBackend(), ValueCache(0))
+    def __init__(self, puts: int = 0, cache_bytes: int = 0, **options: int) -> None:
+        self.store = Store(MemoryBackend(), ValueCache(cache_bytes))
         self.hub = WatchHub(self.store, **options)  # type: ignore[arg-type]
         self.sink = RecordedSink()
         self.stream = WatchStream(self.hub, self.sink)

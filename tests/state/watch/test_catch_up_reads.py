@@ -10,6 +10,7 @@ import pytest
 from pyetcd.errors import DamagedState
 from pyetcd.state.mvcc import history_reads, watch_history
 from pyetcd.state.mvcc.backend import Bucket
+from pyetcd.state.mvcc.key_value_codec import mod_of, value_of
 from pyetcd.state.mvcc.memory_backend import MemoryBackend
 from pyetcd.state.mvcc.revision import main_key, pack
 from pyetcd.state.watch import history_scan, watcher
@@ -91,6 +92,44 @@ def test_consecutive_puts_and_deletes_are_read_without_point_reads():
         world.sync()
     assert b",".join(event.kv.value for event in world.sink.take()[1].events) == b"0,,1,,2,,3,,4,,5,,6,,7,,8,,9,"
     assert not reads["get"]
+
+
+@pytest.mark.parametrize(("size", "rows"), [(200, 199), (history_reads.SMALL_ROW_BYTES, 4 + 98)])
+def test_scan_passes_over_cached_values_only_while_the_rows_are_small(size, rows):
+    world, reader = World(cache_bytes=16 << 20), history_reads.HistoryReads()
+    for number in [*range(200), *range(1, 200, 2)]:
+        world.put(b"%d" % number, bytes(size))
+    world.store.values.replace_contents(world.store.values)  # This forgets the replaced values.
+    with counted_reads() as reads:
+        for start, end in ((2, 7), (7, 202)):
+            found = watch_history.changes(world.store, start, end, 1000, False, reads=reader)[0]
+            assert [mod_of(change.kv) for _, (change,) in found] == list(range(start, end))
+    assert reads.total() == rows
+
+
+def test_consecutive_changes_are_scanned_from_the_first_value_that_is_not_cached():
+    world = World(cache_bytes=1 << 20)
+    for number in range(10):
+        world.put(b"%d" % number, b"old")
+    world.put(b"3", b"new")
+    world.delete(b"6")
+    world.store.values.replace_contents(world.store.values)  # This forgets the replaced values.
+    with counted_reads() as reads:
+        found = world.store.changes(1, 14, 100, with_prev=False)
+    assert [value_of(change.kv) for _, (change,) in found[:-1]] == [b"old"] * 10 + [b"new"]
+    assert found[-1][1][0].deleted
+    assert (reads["scan"], reads["get"]) == (8, 0)
+
+
+@pytest.mark.parametrize("key_size", [1, 127, 128, 16_384])
+@pytest.mark.parametrize("value_size", [0, 200, 20_000])
+def test_past_change_is_marked_as_a_creation_only_in_the_revision_that_created_the_key(key_size, value_size):
+    world = World(puts=125)  # The revisions reach a second varint byte.
+    for _ in range(2):
+        world.put(b"a" * key_size, bytes(value_size))
+        world.put(b"a" * key_size, bytes(value_size))
+        world.delete(b"a" * key_size)
+    assert [change.created for _, (change,) in world.store.changes(127, 133, 100)] == [True, False, False] * 2
 
 
 @pytest.mark.parametrize("missing", [2, 4, 6])
@@ -238,7 +277,7 @@ def test_steps_that_a_slow_disk_ends_early_look_up_each_change_only_a_few_times(
             txn.put(b"k%d" % number, b"v")
         txn.end()
     world.stream.create(b"k", b"l", start_revision=1, prev_kv=True)
-    previous = patch.object(watch_history, "_previous_revision", wraps=watch_history._previous_revision)
+    previous = patch.object(watch_history, "put_before", wraps=watch_history.put_before)
     with counted_reads() as reads, previous as lookups:
         world.store.values.budget.now = lambda: reads.total() * 0.01
         world.sync()
