@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from dataclasses import dataclass
 from random import Random
 
@@ -136,7 +136,7 @@ def test_prefix_cache_closed_during_reload_does_not_start_a_new_watch() -> None:
         run(copy.close())
 
     member = Member()
-    copy = PrefixCache(member.space(), "app/", bytes.decode, ignore, lambda: None)
+    copy = PrefixCache(member.space(), "app/", bytes.decode, ignore, lambda: None, nullcontext())
     run(copy.open())
     copy.start_watching()
     member.before = close

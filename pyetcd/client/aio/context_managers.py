@@ -7,6 +7,7 @@ use ``async with``. An ``async with`` statement also closes the resource on exit
 from __future__ import annotations
 
 import asyncio
+import threading
 from collections.abc import Callable, Generator
 from functools import partial
 from types import TracebackType
@@ -191,7 +192,8 @@ class AsyncWatch(AsyncResource):
         Raises an EtcdError if the watch fails. For example, ``Compacted`` means that a compaction removed changes
         before they were delivered.
         """
-        await self
+        if not self._is_opened:
+            await self
         if self._watching.is_within_response:  # It can have a thousand changes, and other tasks must run between them.
             await asyncio.sleep(0)
         change = await self._watching.next()
@@ -512,7 +514,10 @@ class AsyncLiveMapping(Readable[V], AsyncReusable):
         self._changed = asyncio.Event()
         super().__init__(space)
         notify = partial(self._notify, self._changed)
-        self._make = partial(PrefixCache[V], space, prefix, require_sync_function(load, "load"), on_change, notify)
+        guard = threading.RLock()  # Other threads may read the mapping.
+        self._make = partial(
+            PrefixCache[V], space, prefix, require_sync_function(load, "load"), on_change, notify, guard
+        )
         self._has_user_callbacks = has_user_callbacks(load, on_change)
 
     def __hash__(self) -> int:

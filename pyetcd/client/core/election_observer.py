@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections import deque
+from collections import OrderedDict, deque
 from contextlib import suppress
 
 from pyetcd import errors
@@ -23,7 +23,7 @@ class LeaderWatch:
 
     def __init__(self, space: Namespace, name: Text) -> None:
         self._space, self._prefix = space, to_bytes(name) + b"/"
-        self._candidates: dict[str, Item] = {}
+        self._candidates = OrderedDict[str, Item]()  # in the order of their creation
         self._last_reported: Item | None = None
         self._unapplied: deque[Change] = deque()
         self._is_first = True
@@ -83,8 +83,9 @@ class LeaderWatch:
         revision = self._unapplied[0].revision
         while self._unapplied and self._unapplied[0].revision == revision:
             change = self._unapplied.popleft()
-            self._candidates.pop(change.key, None)
-            if not change.deleted:
+            if change.deleted:
+                self._candidates.pop(change.key, None)
+            else:
                 self._candidates[change.key] = change.item
         return self._leader()
 
@@ -98,9 +99,11 @@ class LeaderWatch:
 
     async def _read(self) -> Item | None:
         pages = RangePaginator(self._space, self._prefix)
-        self._candidates = {}
+        found: list[Item] = []
         while page := await pages.next_page(background=self._watching is not None):
-            self._candidates.update({item.key: item for item in page})
+            found += page
+        found.sort(key=lambda item: item.create_revision)
+        self._candidates = OrderedDict((item.key, item) for item in found)
         self._watching = ResumingWatch(
             self._space,
             self._space.names.prefix_range(self._prefix),
@@ -113,4 +116,4 @@ class LeaderWatch:
         return self._leader()
 
     def _leader(self) -> Item | None:
-        return min(self._candidates.values(), key=lambda item: item.create_revision, default=None)
+        return next(iter(self._candidates.values()), None)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, ItemsView, Iterable, Iterator, KeysView, Mapping, ValuesView
+from contextlib import AbstractContextManager
 from inspect import isawaitable
 from typing import Generic, TypeVar
 
@@ -16,6 +17,7 @@ from .key_value_types import Item
 from .pagination import RangePaginator
 from .restore_detection import Fingerprint, fingerprint
 from .session import Namespace
+from .snapshot_dict import Marker, SnapshotDict, Update
 from .transport import Task
 from .watching import ResumingWatch
 
@@ -38,8 +40,8 @@ class SkipValue(ValueError):
 class PrefixCache(Generic[V]):
     """A cache of all keys with a prefix.
 
-    ``data`` maps each key, without the prefix, to its decoded value. Each update replaces this dictionary instead of
-    modifying it. The constructor takes three callbacks:
+    It maps each key, without the prefix, to its decoded value. ``guard`` is a reentrant lock that protects the
+    contents. The constructor also takes three callbacks:
 
     - ``load(raw)`` decodes a value.
     - ``on_update()`` is called once after each update.
@@ -54,8 +56,9 @@ class PrefixCache(Generic[V]):
         load: Callable[[bytes], V],
         on_change: OnChange[V],
         on_update: Callable[[], None],
+        guard: AbstractContextManager[object],
     ) -> None:
-        self.data: dict[str, V] = {}
+        self._data = SnapshotDict[V](guard)
         self.cancel_finalizer: Callable[[], object] = lambda: None
         self._space, self._prefix = space, to_bytes(prefix)
         self._load, self._on_change, self._on_update = load, on_change, on_update
@@ -72,11 +75,13 @@ class PrefixCache(Generic[V]):
         for SkipValue, which only skips the key.
         """
         found, revision = await self._read()
+        loaded = {}
         for key, item in found.items():
             try:
-                self.data[key] = self._load(item.value)
+                loaded[key] = self._load(item.value)
             except SkipValue as error:
                 log.warning("skipping key %s: %s", item.key, error)
+        self._data.apply(loaded.items())
         self._fingerprints = {key: fingerprint(item) for key, item in found.items()}
         self._watch(revision)
 
@@ -87,13 +92,13 @@ class PrefixCache(Generic[V]):
         """
         self._task = self._space.session.transport.start(self._watch_loop())
 
-    def contents(self) -> dict[str, V]:
+    def contents(self) -> SnapshotDict[V]:
         """Return the latest contents of the cache.
 
         Raises ClientClosed in a forked child, where the cache is never updated.
         """
         self._space.session.check_not_forked()
-        return self.data
+        return self._data
 
     async def close(self) -> None:
         """Stop updating the cache. The last contents remain readable."""
@@ -165,17 +170,15 @@ class PrefixCache(Generic[V]):
     async def _apply(self, changes: Iterable[tuple[str, Item]]) -> None:
         """Apply the changes to the cache atomically, and then run the cache's change callbacks."""
         self._retries = backoff_delays(self._space.session.transport.random, MAX_BACKOFF_SECONDS)
-        data = dict(self.data)
-        notifications: list[tuple[str, V | None]] = []
+        updates: list[Update[V]] = []
         for key, item in changes:
             if item.version == 0:
-                data.pop(key, None)
                 self._fingerprints.pop(key, None)
-                notifications.append((key, None))
+                updates.append((key, Marker.DELETED))
                 continue
             self._fingerprints[key] = fingerprint(item)
             try:
-                data[key] = self._load(item.value)
+                updates.append((key, self._load(item.value)))
             except Exception as error:  # keep the last valid value
                 log.warning(
                     "ignoring the update of key %s at revision %d because its value cannot be loaded: %s",
@@ -183,16 +186,14 @@ class PrefixCache(Generic[V]):
                     item.mod_revision,
                     type(error).__name__,  # The message can quote the value.
                 )
-                continue
-            notifications.append((key, data[key]))
-        self.data = data
+        self._data.apply(updates)
         self._on_update()
-        await self._call_on_change(notifications)
+        await self._call_on_change(updates)
 
-    async def _call_on_change(self, notifications: Iterable[tuple[str, V | None]]) -> None:
-        for key, value in notifications:
+    async def _call_on_change(self, updates: Iterable[Update[V]]) -> None:
+        for key, value in updates:
             try:
-                result = self._on_change(key, value)
+                result = self._on_change(key, None if value is Marker.DELETED else value)
                 if isawaitable(result):
                     await result
                     if self._closed:  # a callback that closes the cache is not canceled
@@ -210,7 +211,7 @@ class Readable(Mapping[str, V]):
     _copy: PrefixCache[V] | None = None  # the most recently opened cache
 
     @property
-    def _data(self) -> dict[str, V]:
+    def _data(self) -> SnapshotDict[V]:
         if self._copy is None:
             raise NotHeld(
                 f"this {type(self).__name__} has not begun loading its keys. Before you read from the mapping, await "
@@ -222,16 +223,16 @@ class Readable(Mapping[str, V]):
         return self._data[key]
 
     def __iter__(self) -> Iterator[str]:
-        return iter(self._data)
+        return iter(self._data.snapshot())
 
     def __len__(self) -> int:
         return len(self._data)
 
     def keys(self) -> KeysView[str]:
-        return self._data.keys()
+        return self._data.snapshot().keys()
 
     def values(self) -> ValuesView[V]:
-        return self._data.values()
+        return self._data.snapshot().values()
 
     def items(self) -> ItemsView[str, V]:
-        return self._data.items()
+        return self._data.snapshot().items()

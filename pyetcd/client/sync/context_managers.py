@@ -432,6 +432,7 @@ class LiveMapping(Readable[V], Reusable):
             require_sync_function(load, "load"),
             wrap_sync_callback(on_change),
             partial(self._notify, self._changed),
+            threading.RLock(),
         )
         self._has_user_callbacks = has_user_callbacks(load, on_change)
         self.open()

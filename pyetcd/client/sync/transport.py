@@ -112,6 +112,7 @@ class SyncTransport:
         self._endpoint_set = endpoint_set
         self._channels: dict[str, ReloadingChannel] = {}
         self._tasks: list[SyncTask] = []
+        self._tasks_after_pruning = 0
         self._shared: dict[Hashable, Future[Any]] = {}
         self._closed = False
         self._lock = threading.RLock()  # guards the channels, the tasks and the shared work
@@ -182,7 +183,10 @@ class SyncTransport:
             return SyncTask(work)
         with self._lock:
             task = SyncTask(work)
-            self._tasks = [each for each in self._tasks if each.is_alive()] + [task]
+            if len(self._tasks) > 2 * self._tasks_after_pruning:  # Pruning at every start would take quadratic time.
+                self._tasks = [each for each in self._tasks if each.is_alive()]
+                self._tasks_after_pruning = len(self._tasks)
+            self._tasks.append(task)
             if self._closed:
                 task.cancel()
         return task
@@ -226,7 +230,7 @@ class SyncTransport:
             if self._closed and is_background_thread():  # Callbacks that close the client must not wait for each other.
                 return
             self._closed = True
-            tasks, channels = self._tasks, list(self._channels.values())
+            tasks, channels = list(self._tasks), list(self._channels.values())
         for task in tasks:
             task.cancel()
         self._scheduled.put(None)
