@@ -56,9 +56,11 @@ class AuthTokenCache:
         self._responsive_endpoint: str | None = None
         self._login_began: dict[str, float] = {}  # by endpoint, for the logins in flight
 
-    @property
-    def has_user(self) -> bool:
-        return self._login is not None
+    def cached(self, rejected_token: str | None) -> str | None:
+        """Return the token for the next request, or None if there is no usable token."""
+        if self._login is None:
+            return ""
+        return None if self._token in (rejected_token, self._suspect) else self._token
 
     async def token(self, endpoint: str, seconds: float, rejected_token: str | None, background: bool) -> str:
         """Return the cached auth token. If there is no usable token, first authenticate at ``endpoint``.
@@ -68,12 +70,10 @@ class AuthTokenCache:
         Raises CallFailed if the server rejects the authentication request. Raises NotSent, a subclass of CallFailed, if
         the server is unreachable or does not respond within ``seconds``.
         """
-        login, token = self._login, self._token
-        if login is None:
-            return ""
-        if token is not None and token not in (rejected_token, self._suspect):
+        if (token := self.cached(rejected_token)) is not None:
             return token
-        work = partial(self._log_in, login, Target(endpoint, "", self._timeout, background), rejected_token)
+        assert self._login is not None
+        work = partial(self._log_in, self._login, Target(endpoint, "", self._timeout, background), rejected_token)
         now = self._transport.now()
         is_overdue = now > self._login_began.get(endpoint, now) + SECOND_LOGIN_SECONDS
         try:

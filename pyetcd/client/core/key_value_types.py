@@ -92,7 +92,7 @@ class _MutableItem:
 
 def to_item(pair: kv.KeyValue, names: KeyCodec) -> Item:
     """Convert a protobuf KeyValue to an Item."""
-    # The constructor of a frozen dataclass is the slowest part of a list (`python -m tests.bench.python_client`).
+    # The constructor of a frozen dataclass would be the slowest part of a list (tests/bench/interfaces/clients.py).
     item: Any = _MutableItem()
     item.key = names.decode(pair.key)
     item.value = pair.value
@@ -104,7 +104,15 @@ def to_item(pair: kv.KeyValue, names: KeyCodec) -> Item:
     return item  # type: ignore[no-any-return]
 
 
+class _MutableChange:
+    __slots__ = Change.__slots__
+
+
 def to_change(event: kv.Event, names: KeyCodec) -> Change:
     """Convert a protobuf Event to a Change."""
-    before = to_item(event.prev_kv, names) if event.HasField("prev_kv") else None
-    return Change(to_item(event.kv, names), before, names.prefix)
+    change: Any = _MutableChange()
+    change.item = to_item(event.kv, names)
+    change.before = to_item(event.prev_kv, names) if event.HasField("prev_kv") else None
+    change._prefix = names.prefix
+    change.__class__ = Change
+    return change  # type: ignore[no-any-return]

@@ -13,7 +13,7 @@ from .failures import OutcomeUnknown
 from .key_codec import Range, Text, to_bytes
 from .key_value_types import Item, to_item
 from .leases import ClientLease
-from .rpc_methods import DELETE, PUT, RANGE, READ_ONLY_TXN, TXN
+from .rpc_methods import DELETE, PUT, RANGE, READ_ONLY_TXN, TXN, Message, Method
 from .session import Namespace
 from .transactions import LeaseOrId, Outcome, TxnBuilder, count_request, lease_id, only_reads, to_outcome
 
@@ -82,11 +82,7 @@ class Store:
             OutcomeUnknown: If the request was sent and no response arrived.
         """
         put = rpc.PutRequest(key=self._names.encode(key), value=to_bytes(value), lease=lease_id(lease))
-
-        async def write(timeout: float | None) -> int:
-            return (await self._session.call(PUT, put, timeout=timeout)).header.revision
-
-        return await self._write(put, ttl, write)
+        return (await self._write(PUT, put, put, ttl)).header.revision
 
     async def put_if_absent(self, key: Text, value: Text, *, lease: LeaseOrId = None, ttl: int | None = None) -> bool:
         """Create a key if it does not exist.
@@ -109,30 +105,18 @@ class Store:
         request.ClearField("failure")
         put = request.success[0].request_put
         put.lease = lease_id(lease)
+        return (await self._write(TXN, request, put, ttl)).succeeded
 
-        async def write(timeout: float | None) -> bool:
-            return (await self._session.call(TXN, request, timeout=timeout)).succeeded
-
-        return await self._write(put, ttl, write)
-
-    async def _write(self, put: rpc.PutRequest, ttl: int | None, write: Callable[[float | None], Awaitable[A]]) -> A:
-        """Send a put request by calling ``write``, and return the result of that call.
-
-        If ``ttl`` is set, first grant a new lease and attach the lease to the request. If the key is then definitely
-        not stored, revoke the lease.
-
-        Args:
-            put: The put request. This method may set its ``lease`` field.
-            ttl: Seconds after which the key expires, or None to grant no lease.
-            write: A function that sends the request, either alone or in a transaction. Its argument is a timeout in
-                seconds, or None for the client's timeout. Its result must be truthy only if the key was stored.
-
-        Raises:
-            ValueError: If ``ttl`` is set and the request already has a lease, or if ``ttl`` is less than 1.
-        """
+    def _write(self, method: Method[A], request: Message, put: rpc.PutRequest, ttl: int | None) -> Awaitable[A]:
+        """Send ``request``, which is either ``put`` itself or a transaction that contains it."""
         self._session.unused_locks.warn_before_write()
-        if ttl is None:
-            return await write(None)
+        return self._session.call(method, request) if ttl is None else self._write_with_ttl(method, request, put, ttl)
+
+    async def _write_with_ttl(self, method: Method[A], request: Message, put: rpc.PutRequest, ttl: int) -> A:
+        """Grant a lease for ``put``, and send ``request``. If the key is definitely not stored, revoke the lease.
+
+        Raises ValueError if ``put`` already has a lease, or if ``ttl`` is less than 1.
+        """
         if put.lease:
             raise ValueError("cannot specify both lease and ttl: a key expires either with its lease or after its ttl")
         now = self._session.transport.now
@@ -141,15 +125,15 @@ class Store:
         await grant.open(validate_int(ttl, "ttl", minimum=1))
         put.lease = grant.id
         try:
-            written = await write(end - now())
+            response = await self._session.call(method, request, timeout=end - now())
         except (errors.Unavailable, OutcomeUnknown):  # the key may have been written, and an unused lease just expires
             raise
         except errors.EtcdError:
             await grant.close()
             raise
-        if not written:
+        if isinstance(response, rpc.TxnResponse) and not response.succeeded:
             await grant.close()
-        return written
+        return response
 
     async def delete(self, key: Text) -> bool:
         """Delete one key.

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from itertools import repeat
 from math import inf
 from typing import Literal, NamedTuple, get_args
 
@@ -92,8 +93,8 @@ class RangePaginator:
         self._size = inf if selection.field in UNPAGINATED_FIELDS else FIRST_PAGE
         self._more = True
 
-    async def next_page(self, *, background: bool = False) -> list[Item]:
-        """Return the next page of items, or an empty list after the last page.
+    async def next_page(self, *, background: bool = False) -> Iterator[Item] | None:
+        """Return the next page of items, or None after the last page.
 
         Raises Compacted if the server has compacted ``self.revision``, at which all pages are read. Raises another
         EtcdError if the request fails for any other reason.
@@ -106,7 +107,8 @@ class RangePaginator:
             response, size = await self._session.call(_PAGE, self._request, background=background)
             self.revision = self.revision or response.header.revision
             pairs = self._consume_page(response, size)
-        return [to_item(pair, self._names) for pair in pairs]
+        # A list of all items would make the garbage collector run, even if the caller keeps none of them.
+        return map(to_item, pairs, repeat(self._names)) if pairs else None
 
     def _consume_page(self, response: rpc.RangeResponse, size: int) -> Sequence[kv.KeyValue]:
         """Return the items to deliver from one Range response, and prepare the request for the next page, if any.

@@ -42,6 +42,7 @@ class Session:
         self.transport = transport
         self.endpoints = list(endpoints)
         self.timeout = timeout
+        self.has_credentials = login is not None
         self.unused_locks = UnusedLocks(transport.now, caller)
         self.pending_revocations: list[int] = []  # lease IDs; see ``revoke_in_background``
         self._tokens = AuthTokenCache(transport, login, timeout)
@@ -55,11 +56,6 @@ class Session:
     def endpoint(self) -> str:
         """The endpoint in use."""
         return self.endpoints[self._current]
-
-    @property
-    def has_credentials(self) -> bool:
-        """Whether the client has credentials."""
-        return self._tokens.has_user
 
     @property
     def is_inherited(self) -> bool:
@@ -101,10 +97,10 @@ class Session:
         """
         body = request.SerializeToString()
 
-        async def attempt(target: Target) -> bytes:
+        def attempt(target: Target) -> Awaitable[bytes]:
             if method.path == KEEP_ALIVE.path:
-                return await self._renew(target, body)
-            return await self.transport.call(target, method.path, body)
+                return self._renew(target, body)
+            return self.transport.call(target, method.path, body)
 
         deadline = self.transport.now() + (self.timeout if timeout is None else timeout)
         writes = not method.idempotent
@@ -198,9 +194,11 @@ class Session:
                 await self._wait_for_recovery(deadline)
             endpoint = self.endpoint
             try:
-                token = await self._tokens.token(
-                    endpoint, self._attempt_timeout(deadline, True), rejected_token, background
-                )
+                if (cached := self._tokens.cached(rejected_token)) is not None:
+                    token = cached
+                else:
+                    seconds = self._attempt_timeout(deadline, True)
+                    token = await self._tokens.token(endpoint, seconds, rejected_token, background)
                 seconds = self._attempt_timeout(deadline, idempotent)
                 if background and idempotent and can_hang(token):  # A lease must outlast the attempt and a new login.
                     seconds = min(seconds, max((deadline - self.transport.now()) / 2, PAUSE))

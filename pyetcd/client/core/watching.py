@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Collection
 from contextlib import suppress
+from math import inf
 
 from pyetcd import errors
 from pyetcd.pb import rpc_pb2 as rpc
@@ -115,11 +116,15 @@ class ResumingWatch:
         Raises TimeoutError if no change arrives within ``timeout`` seconds. The watch then stays open, and no change is
         lost. Raises EtcdError if the watch fails, for example after a compaction.
         """
-        self._in_background |= timeout is not None
-        deadline = self.transport.now() + validate_seconds(timeout, "timeout")
+        deadline = inf
+        if timeout is not None:
+            self._in_background = True
+            deadline = self.transport.now() + validate_seconds(timeout, "timeout")
         while True:
-            with suppress(IndexError):
+            try:
                 return self._unread.popleft()
+            except IndexError:
+                pass
             if not await self._wait_for_changes(deadline):
                 return None
 
