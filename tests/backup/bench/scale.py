@@ -69,15 +69,15 @@ def _browse_last_hour(archive: Path) -> str:
         try:
             assert process.stdout is not None
             url = process.stdout.readline().split()[0]
-            end = _get(url, "/timeline")["end"]
+            end = ui_request(url, "/timeline")["end"]
             for moment in (end, end - 3_600_000):
-                assert _get(url, f"/keys?at={moment}")["entries"]
+                assert ui_request(url, f"/keys?at={moment}")["entries"]
             return f"listed the keys at both ends of the last hour after {time.monotonic() - started:.1f} s"
         finally:
             process.terminate()
 
 
-def _get(url: str, path: str) -> Any:
+def ui_request(url: str, path: str) -> Any:
     parts = urlsplit(url)
     with closing(HTTPConnection(parts.netloc, timeout=600)) as connection:
         connection.request("GET", path, headers={"Authorization": f"Bearer {parts.fragment}"})
