@@ -57,9 +57,9 @@ def restore(folder, size):
     yield {OURS: run}
 
 
-@job("`backup recover` of a fifth of the keys", 10_000, "writes")
+@job("`backup recover` of 6% of the keys", 10_000, "writes")
 def recover(folder, size):
-    selection = files_after(size) / "archive", "--at=latest", "--prefix=/app/pods/"
+    selection = files_after(size) / "archive", "--at=latest", "--prefix=/app/pods/team-1"
 
     def run():
         with new_path(folder) as place, upstream(place) as etcd:

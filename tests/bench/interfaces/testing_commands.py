@@ -71,8 +71,8 @@ def duel(folder, size):
     }
 
 
-@job("`conformance stress` for 2 s", 1, "client")
+@job("`conformance stress` for 1 s", 1, "client")
 def stress(folder, size):
     with upstream(folder) as etcd:
-        flags = f"--endpoint={etcd.url}", "--seed=1", "--seconds=2", f"--clients={size}"
+        flags = f"--endpoint={etcd.url}", "--seed=1", "--seconds=1", f"--clients={size}"
         yield {OURS: lambda: pyetcd("conformance", "stress", *flags, cwd=folder)}
