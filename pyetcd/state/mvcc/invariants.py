@@ -8,7 +8,7 @@ from pyetcd.state.mvcc.backend import Bucket, scan_columns
 from pyetcd.state.mvcc.compaction import SCHEDULED, read_meta
 from pyetcd.state.mvcc.index import Index
 from pyetcd.state.mvcc.key_value_codec import encode_tombstone, frame, key_of, mod_of, to_reference
-from pyetcd.state.mvcc.revision import MAIN_SHIFT, TOMBSTONE, from_key, to_key
+from pyetcd.state.mvcc.revision import MAIN_SHIFT, TOMBSTONE, from_key
 
 
 def check(index: Index) -> None:
@@ -20,8 +20,7 @@ def check(index: Index) -> None:
     _check_live(index)
     _check_history(index)
     _check_changes(index)
-    if not index.pending_removals:
-        _check_backend(index)
+    _check_backend(index)
 
 
 def _check_live(index: Index) -> None:
@@ -30,8 +29,6 @@ def _check_live(index: Index) -> None:
     assert index.has_draft or values.tree_bytes == sum(values.counted_bytes(leaf.framed) for leaf in index.live.leaves)
     for key, framed, rev in index.live.items():
         assert key_of(framed) == key and mod_of(framed) == rev >> MAIN_SHIFT and not rev & TOMBSTONE
-        body = index.backend.get(Bucket.KEY, to_key(rev))
-        assert body and framed in (frame(body), to_reference(frame(body), rev))
         assert rev >> MAIN_SHIFT <= index.revision
 
 
@@ -55,25 +52,29 @@ def _check_changes(index: Index) -> None:
     history = index.history
     assert len(history.changed_keys) == len(history.changed_revs)
     assert all(a < b for a, b in zip(history.changed_revs, history.changed_revs[1:], strict=False))
-    logged = set(zip(history.changed_keys, history.changed_revs, strict=True))
+    logged = dict(zip(history.changed_revs, history.changed_keys, strict=True))
     lowest = index.compact_revision << MAIN_SHIFT
-    known = {(key, rev) for key, revs in history.revs.items() for rev in revs}
-    known |= {(key, rev) for key, _, rev in index.live.items()}
-    assert {pair for pair in known if pair[1] >= lowest} <= logged
+    assert all(logged.get(rev) == key for key, revs in history.revs.items() for rev in revs if rev >= lowest)
+    assert all(logged.get(rev) == key for key, _, rev in index.live.items() if rev >= lowest)
 
 
 def _check_backend(index: Index) -> None:
     """Assert that the index and the backend have the same revisions.
 
-    This invariant holds only while no compaction is running.
+    While a compaction is running, this holds only for the current values.
     """
-    known = {rev: key for key, revs in index.history.revs.items() for rev in revs}
-    known |= {rev: key for key, _, rev in index.live.items()}
-    known |= dict.fromkeys(index.bump_rows.revs, b"")
+    current = {rev: framed for _, framed, rev in index.live.items()}
+    others = {rev: key for key, revs in index.history.revs.items() for rev in revs}
+    others |= dict.fromkeys(index.bump_rows.revs, b"")
+    is_exact = not index.pending_removals
     for raw_keys, bodies in scan_columns(index.backend, Bucket.KEY, 1000):
         for raw, body in zip(raw_keys, bodies, strict=True):
             rev = from_key(raw)
-            assert rev in known
-            key = known.pop(rev)
-            assert not rev & TOMBSTONE or body == encode_tombstone(key)
-    assert not known
+            if rev in current:
+                framed = frame(body)
+                assert current.pop(rev) in (framed, to_reference(framed, rev))
+            elif is_exact:
+                assert rev in others
+                key = others.pop(rev)
+                assert not rev & TOMBSTONE or body == encode_tombstone(key)
+    assert not current and not (is_exact and others)
