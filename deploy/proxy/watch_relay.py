@@ -25,8 +25,9 @@ from .messages import log
 
 RELAY_COMMAND = "relay-watches"
 READ_BYTES = 1 << 16
-# Each stream has its own connection to a member. If all opened at once after a route, other calls would wait for their
-# TLS handshakes, and none could resume a TLS session. A silent stream counts as opening for OPENING_SECONDS.
+# Each stream has its own connection to a member, because a slow client would stall all streams on a shared one. If all
+# opened at once after a route, other calls would wait for their TLS handshakes, and none could resume a TLS session.
+# A silent stream counts as opening for OPENING_SECONDS.
 MAX_OPENING, OPENING_SECONDS = 8, 0.1
 LOST_MEMBER = b"grpc-status: 14\r\ngrpc-message: the proxy lost its connection to the member\r\n\r\n"
 EMPTY_RESPONSE = b"HTTP/1.1 200 OK\r\ncontent-type: application/grpc\r\ncontent-length: 0\r\n"

@@ -1,4 +1,7 @@
-"""Turn a recording into replay steps by applying the ordering rules, and sort the steps in a temporary database."""
+"""Turn a recording into replay steps by applying the ordering rules, and sort the steps in a temporary database.
+
+The database keeps memory usage from growing with the length of the recording.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,7 @@
 """Tells the writes that a controller's timer causes from those that a test causes.
 
 A checkpoint has fixed timestamps. Once one of its objects is overdue, a controller acts on it after every reset.
+Simulated nodes and the scheduler count as controllers, and a Pod fault counts as a test's action.
 """
 
 import time
