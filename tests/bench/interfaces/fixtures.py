@@ -78,7 +78,7 @@ def etcd_process(folder, size):
     yield {OURS: suite(folder, store_tests("etcd_process", size))}
 
 
-@job("`etcd_cluster` fixture", 1, "tests")
+@job("`etcd_cluster` fixture", 1, "test")
 def etcd_cluster(folder, size):
     yield {OURS: suite(folder, store_tests("etcd_cluster", size))}
 

@@ -9,13 +9,11 @@ from tests.bench.rounds import OURS, Commands, Rows, Samples, alternate
 from tests.bench.side_by_side import scratch
 from tests.bench.table import USUAL
 
-MAX_ROUNDS = 5
-
 
 def find_jobs(modules: Sequence[str] = ()) -> Iterator[Job]:
     for name in modules or sorted(path.stem for path in Path(__file__).parent.glob("[a-z]*.py")):
         module = importlib.import_module(f"{__package__}.{name}")
-        yield from (each for each in vars(module).values() if isinstance(each, Job))
+        yield from [each for each in vars(module).values() if isinstance(each, Job)]
 
 
 def time_job(job: Job, rounds: int) -> tuple[str, Samples]:
@@ -28,4 +26,4 @@ def time_job(job: Job, rounds: int) -> tuple[str, Samples]:
 
 
 def interfaces(_: Commands, rounds: int) -> Rows:
-    return (time_job(job, min(rounds, MAX_ROUNDS)) for job in find_jobs())
+    return (time_job(job, rounds) for job in find_jobs())
