@@ -38,7 +38,7 @@ def agreement(earlier: Results, later: Results) -> str:
     """Count the ratios whose median lies in the range of the other run, in both directions, and list the others."""
     pairs = list(_pairs(earlier, later))
     others = [
-        (title, *(f"{table.figure(each.median)}: {table.verdict(each)}" for each in (old, new)))
+        (title, table.verdict(old), table.verdict(new))
         for title, old, new in pairs
         if not (old.includes(new.median) and new.includes(old.median))
     ]

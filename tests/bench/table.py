@@ -17,7 +17,7 @@ def figure(value: float | None) -> str:
         return f"{value:,.0f}"
     if value >= 10:
         return f"{value:.1f}"
-    return f"{value:.2f}" if value >= 0.1 else f"{value:.2g}"
+    return f"{value:.2f}" if value >= 0.1 else f"{value:#.2g}"
 
 
 def grid(head: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
@@ -38,8 +38,8 @@ def ratios(samples: Samples) -> dict[str, Ratio]:
 def verdict(ratio: Ratio | None) -> str:
     if ratio is None:
         return "–"
-    center = "level" if ratio.includes(1) else figure(ratio.median)
-    return f"{center} ({figure(ratio.low)}–{figure(ratio.high)})"
+    level = ", level" if ratio.includes(1) else ""
+    return f"{figure(ratio.median)} ({figure(ratio.low)}–{figure(ratio.high)}){level}"
 
 
 def servers(rows: Mapping[str, Samples]) -> str:

@@ -27,7 +27,7 @@ def test_page_has_paired_ratios_with_ranges_and_its_chart_shows_wins_and_losses(
     page.publish("A machine.", RESULTS, target)
     assert {
         "| Put (µs) | 300 | 147 | 0.50 (0.25–0.80) |",
-        "| A & B (ms) | 1.00 | 2.00 | 2.00 (2.00–2.00) | level (0.50–1.20) |",
+        "| A & B (ms) | 1.00 | 2.00 | 2.00 (2.00–2.00) | 1.10 (0.50–1.20), level |",
         "| SIGKILL: pyetcd | 10.0 | 20.0 | 30.0 | 40.0 | 50.0 |",
         "| `du`: 5 keys | 1.00 | 4.00 | – | – |",
         "| `snapshot`: 5 keys | 1.00 | 5.00 | etcdutl | 2.50 (2.00–3.00) |",
