@@ -11,15 +11,9 @@ from random import Random
 import grpc
 from pyetcd.launch.program import NotReady
 
-from ..stress.command import (
-    ERROR_FREE,
-    Run,
-    check_stream_revisions,
-    exercised_guarantees,
-    response_violations,
-    store_violations,
-)
 from ..stress.history import Operation
+from ..stress.recorded_run import Run, check_stream_revisions
+from ..stress.violations import ERROR_FREE, exercised_guarantees, response_violations, store_violations
 from ..stress.workload import WorkloadConfig
 from ..terminal import pluralize
 from .consistency import check_hashes, check_revisions

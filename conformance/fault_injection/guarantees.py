@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from ..response_checker import WELL_FORMED
-from ..stress.command import ERROR_FREE
+from ..stress.violations import ERROR_FREE
 
 DURABLE, CONSISTENT, LINEARIZABLE, RELIABLE, STARTS = "durable", "consistent", "linearizable", "reliable", "starts"
 LEASE_TTL, LEASE_REVOKED, LEASE_FOUND, LEASE_EXPIRES = "lease_ttl", "lease_revoked", "lease_found", "lease_expires"

@@ -12,9 +12,9 @@ from random import Random
 
 from ..case_format.compare import Difference
 from ..response_checker import ResponseChecker
-from ..stress.command import Run, default_watchers
 from ..stress.history import Operation, WatchHistory
 from ..stress.kubernetes_workload import KubernetesClient, kubernetes_watchers
+from ..stress.recorded_run import Run, default_watchers
 from ..stress.watch_checker import RevisionLog
 from ..stress.workload import READ_SECONDS, Client, FailoverClient, Watcher, WorkloadConfig, log_reader, read_changes
 from .background_load import BackgroundLoad

@@ -9,6 +9,7 @@ from ..baseline import describe_cause_entries, describe_fixed, group_by_cause
 from ..case_format.allowed_differences import load_allowed_differences
 from ..execution.runner import CaseResult
 from ..skip_reasons import NOT_USED_BY_KUBERNETES
+from ..stress.mixed.coverage import describe_missed_cells
 from .coverage_matrix import Cell, matrix
 from .differences import cause_details, cause_table
 from .page import render_page, table
@@ -17,7 +18,7 @@ from .totals import Report
 
 def write_html(report: Report) -> str:
     """Return the conformance report as the text of an HTML page."""
-    harmless = report.harmless
+    harmless, missed = report.harmless, describe_missed_cells(report.missed_cells, limit=None)
     passed = "Only harmless differences" if harmless else "Matches etcd"
     passed = "Only accepted differences" if report.accepted else passed
     verdict = passed if report.same else "Differs from etcd" if report.failures else "Stopped early"
@@ -28,7 +29,7 @@ def write_html(report: Report) -> str:
         cause_table(report),
         _section("Result for each version", ("Kubernetes", "Worst effect"), list(report.kubernetes_verdicts().items())),
         f"<p>{escape(report.summary())}. The responses were compared with those of etcd 3.7.1, {how}.</p>",
-        *(f"<p>{escape(text)}</p>" for text in (report.verdict(), report.describe_missed_cells(None), *fixed) if text),
+        *(f"<p>{escape(text)}</p>" for text in (report.verdict(), missed, *fixed) if text),
         cause_details(report),
         *(_reproduction(result) for result in report.results if result.reproduction),
         _section(

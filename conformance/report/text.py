@@ -3,6 +3,7 @@
 from ..baseline import describe_accepted, describe_cause_entries, describe_fixed
 from ..execution.kubernetes_requests_only import version_warning
 from ..kubernetes_versions import version_lines
+from ..stress.mixed.coverage import describe_missed_cells
 from .totals import HARMLESS, Report
 
 
@@ -20,7 +21,7 @@ def write_text(report: Report, *, accepts_own_release: bool) -> str:
     if harmless := report.harmless:
         lines = (f"{each.field} in {each.describe_cases()}: {each.example}" for each in harmless)
         paragraphs.append("\n  ".join([f"{HARMLESS}:", *lines]))
-    paragraphs.append(report.describe_missed_cells())
+    paragraphs.append(describe_missed_cells(report.missed_cells, listed_in="the HTML and JSON reports"))
     if report.kubernetes:
         paragraphs.append(version_warning(report.version))
     elif report.version.startswith(("3.5.", "3.6.")) and report.failures and not accepts_own_release:

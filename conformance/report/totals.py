@@ -26,7 +26,6 @@ from .cause_list import Cause, list_causes
 
 COMPACTION_CASE, COMPACTOR_CASE = "kubernetes/compacted", "kubernetes/compactor"
 HARMLESS = "These differences are harmless, because Kubernetes does not read the fields"
-SHOWN_CELLS = 10
 
 
 class HarmlessField(NamedTuple):
@@ -83,17 +82,6 @@ class Report:
     @property
     def missed_cells(self) -> list[str]:
         return [cell for result in self.results for cell in result.missed_cells]
-
-    def describe_missed_cells(self, limit: int | None = SHOWN_CELLS) -> str:
-        """Return a paragraph about the situations that the stress test did not reach, or an empty string."""
-        if not (cells := self.missed_cells):
-            return ""
-        hidden = len(cells[limit:]) if limit else 0
-        more = f"; and {hidden} more, which the HTML and JSON reports list" * (hidden > 0)
-        return (
-            f"The stress test did not reach {pluralize(len(cells), 'situation')}, which does not fail the run: "
-            f"{'; '.join(cells[:limit])}{more}."
-        )
 
     @property
     def compared_steps(self) -> list[StepResult]:

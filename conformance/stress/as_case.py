@@ -11,7 +11,8 @@ from ..case_format.case import Case
 from ..execution.runner import CaseResult, close_session, closing_on_error
 from ..response_checker import only_unread
 from ..targets.target import Target
-from .command import CHECKS, check_concurrency, exercised_guarantees, summarize
+from .phases import check_concurrency
+from .violations import CHECKS, exercised_guarantees, summarize
 from .workload import WorkloadConfig
 
 SECONDS = 4.0

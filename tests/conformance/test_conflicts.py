@@ -4,11 +4,12 @@ from contextlib import closing
 
 import grpc
 import pytest
-from pyetcd.conformance.stress.command import Run, store_violations, write_marker
 from pyetcd.conformance.stress.history import CONFLICT, NEVER, ObservedEvent, Operation, Pair
 from pyetcd.conformance.stress.kubernetes_workload import KubernetesClient
 from pyetcd.conformance.stress.races import Races, WrongRaceResult
+from pyetcd.conformance.stress.recorded_run import Run, write_marker
 from pyetcd.conformance.stress.stalled_reader import StalledReader
+from pyetcd.conformance.stress.violations import store_violations
 from pyetcd.conformance.stress.watch_checker import find_missing_write
 from pyetcd.conformance.stress.workload import FailoverClient, WorkloadConfig, log_reader, read_log
 from pyetcd.conformance.targets.external.created_resources import CreatedResources

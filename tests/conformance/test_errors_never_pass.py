@@ -11,9 +11,10 @@ import grpc
 import pytest
 from pyetcd.conformance.cli import main
 from pyetcd.conformance.fault_injection.workload import Workload, unexcused
-from pyetcd.conformance.stress.command import Run, exercised_guarantees
 from pyetcd.conformance.stress.history import ObservedEvent, Operation, Pair, WatchHistory
 from pyetcd.conformance.stress.races import Races, WrongRaceResult
+from pyetcd.conformance.stress.recorded_run import Run
+from pyetcd.conformance.stress.violations import exercised_guarantees
 from pyetcd.conformance.stress.workload import FailoverClient, Watcher, WorkloadConfig
 from pyetcd.conformance.targets.external.created_resources import CreatedResources
 

@@ -6,7 +6,7 @@ import time
 from unittest.mock import Mock
 
 import pytest
-from pyetcd.conformance.stress import command
+from pyetcd.conformance.stress import recorded_run
 from pyetcd.conformance.targets.target import RemoteTarget, restore_external_servers
 
 
@@ -49,10 +49,10 @@ def test_interrupted_workload_waits_for_its_writers_so_that_no_write_follows_the
         time.sleep(0.05)
         finished.append(True)
 
-    monkeypatch.setattr(command, "FailoverClient", Mock())
-    monkeypatch.setattr(command, "Watcher", Mock())
-    monkeypatch.setattr(command, "current_revision", lambda *_: 1)
-    monkeypatch.setattr(command, "TransactionClient", lambda *_: Mock(run=write_slowly))
+    monkeypatch.setattr(recorded_run, "FailoverClient", Mock())
+    monkeypatch.setattr(recorded_run, "Watcher", Mock())
+    monkeypatch.setattr(recorded_run, "current_revision", lambda *_: 1)
+    monkeypatch.setattr(recorded_run, "TransactionClient", lambda *_: Mock(run=write_slowly))
     with pytest.raises(KeyboardInterrupt):
-        command.run_workload([], None, command.WorkloadConfig(clients=2), Mock(side_effect=KeyboardInterrupt))
+        recorded_run.run_workload([], None, recorded_run.WorkloadConfig(clients=2), Mock(side_effect=KeyboardInterrupt))
     assert len(finished) == 2

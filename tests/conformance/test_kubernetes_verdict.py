@@ -8,8 +8,9 @@ import pytest
 from pyetcd.conformance.baseline import CauseEntry, Entry
 from pyetcd.conformance.baseline_by_cause import AppliedBaseline
 from pyetcd.conformance.cli import main
-from pyetcd.conformance.stress import command
+from pyetcd.conformance.stress import phases
 from pyetcd.conformance.stress.as_case import run_stress_case
+from pyetcd.conformance.stress.recorded_run import Run
 from pyetcd.conformance.stress.version_evidence import confirm_version
 from pyetcd.conformance.targets.server_process import ServerProcess
 
@@ -186,8 +187,8 @@ def test_wrong_get_in_the_last_part_of_the_stress_test_affects_both_versions(run
     [Entry("concurrent/stress: resumable_1_38", "guarantee"), CauseEntry("", "concurrent/stress", "resumable_1_38")],
 )
 def test_baseline_entry_for_1_38_accepts_a_race_unless_an_older_request_has_it(entry, parts, is_accepted, monkeypatch):
-    found = [(command.Run(1), {name: ["text"]} if name else {}) for name in parts]
-    monkeypatch.setattr(command, "_check_workload", Mock(side_effect=found))
+    found = [(Run(1), {name: ["text"]} if name else {}) for name in parts]
+    monkeypatch.setattr(phases, "_check_workload", Mock(side_effect=found))
     result = run_stress_case(Mock(), 0, kubernetes=True)
     assert list(result.violations) == ["resumable"]
     AppliedBaseline([entry], [result])

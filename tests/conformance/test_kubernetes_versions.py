@@ -5,9 +5,9 @@ from contextlib import closing
 import grpc
 import pytest
 from pyetcd.conformance.cli import main
-from pyetcd.conformance.stress.command import write_marker
 from pyetcd.conformance.stress.kubernetes_workload import WatchCacheClient
 from pyetcd.conformance.stress.linearizability import find_violation
+from pyetcd.conformance.stress.recorded_run import write_marker
 from pyetcd.conformance.stress.workload import FailoverClient, WorkloadConfig, read_log
 
 from pyetcd.testing import Etcd

@@ -17,6 +17,9 @@ from pyetcd.conformance.generated.sequences import generated_cases
 from pyetcd.conformance.report import Report, write_html, write_json
 from pyetcd.conformance.report.text import write_text
 from pyetcd.conformance.stress.as_case import STRESS_CASE
+from pyetcd.conformance.stress.command import print_results
+from pyetcd.conformance.stress.mixed.workload import MixedResult
+from pyetcd.conformance.stress.recorded_run import Run
 from pyetcd.conformance.terminal import terminal
 
 
@@ -72,9 +75,16 @@ def test_comparison_ignores_an_extra_grpc_metadata_http_header_only_over_tls(
 def test_missed_cells_are_reported_without_failing_the_run(report):
     assert "did not reach" not in write_text(report, accepts_own_release=False) + write_html(report)
     cells = report.results[0].missed_cells = [f"overlap {number}" for number in range(12)]
-    assert "overlap 9; and 2 more" in write_text(report, accepts_own_release=False)
+    assert "overlap 9; and 2 more, which the HTML and JSON" in write_text(report, accepts_own_release=False)
     assert "overlap 11." in write_html(report) and json.loads(write_json(report))["missed_cells"] == cells
     assert report.same
+
+
+def test_stress_command_reports_missed_cells_without_failing(capsys):
+    run = Run(1, mixed=MixedResult(missed_cells=[f"overlap {number}" for number in range(12)]))
+    assert print_results(terminal(), run, {})
+    output = capsys.readouterr().err
+    assert "did not reach 12 situations" in output and "overlap 9; and 2 more." in output
 
 
 def test_sequences_run_in_parallel_with_the_long_one_first_and_the_stress_test_runs_alone():

@@ -4,7 +4,7 @@ from contextlib import closing
 
 import grpc
 import pytest
-from pyetcd.conformance.stress.command import write_marker
+from pyetcd.conformance.stress.recorded_run import write_marker
 from pyetcd.conformance.stress.stalled_reader import StalledReader
 from pyetcd.conformance.stress.workload import FailoverClient, WorkloadConfig, read_log
 

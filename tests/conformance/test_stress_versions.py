@@ -1,8 +1,9 @@
 """The Kubernetes profile ignores the versions that reads return, but not their values."""
 
 import pytest
-from pyetcd.conformance.stress.command import Run, store_violations
 from pyetcd.conformance.stress.history import ObservedEvent, Operation, Pair
+from pyetcd.conformance.stress.recorded_run import Run
+from pyetcd.conformance.stress.violations import store_violations
 
 
 @pytest.mark.parametrize(

@@ -16,7 +16,8 @@ from collections.abc import Sequence
 from itertools import pairwise
 from pathlib import Path
 
-from pyetcd.conformance.stress.command import Run, find_violations, run_workload
+from pyetcd.conformance.stress.recorded_run import Run, run_workload
+from pyetcd.conformance.stress.violations import find_violations
 from pyetcd.conformance.stress.workload import WorkloadConfig
 
 from tests.clusters.cluster import Cluster, eventually

@@ -3,6 +3,10 @@
 from itertools import combinations_with_replacement
 from typing import NamedTuple
 
+from ...terminal import pluralize
+
+SHOWN_CELLS = 10
+
 KUBERNETES_REQUESTS = {
     "get": 6, "list": 6, "old read": 6, "count": 2, "streamed list": 3,
     "create": 10, "update": 16, "conditional delete": 8,
@@ -142,3 +146,19 @@ class Coverage:
         pairs = [each for each in self.empty_cells() if isinstance(each, Overlap)]
         unsent = dict.fromkeys(kind for pair in pairs for kind in pair if kind not in self.requests)
         return [*(f"{kind} during any request" for kind in unsent), *map(str, self.open_cells())]
+
+
+def describe_missed_cells(cells: list[str], limit: int | None = SHOWN_CELLS, listed_in: str = "") -> str:
+    """Return a paragraph about the situations that the stress test did not reach, or an empty string.
+
+    ``listed_in`` names the reports that also have the cells beyond ``limit``.
+    """
+    if not cells:
+        return ""
+    shown = cells[:limit]
+    if hidden := len(cells) - len(shown):
+        shown.append(f"and {hidden} more" + (listed_in and f", which {listed_in} list"))
+    return (
+        f"The stress test did not reach {pluralize(len(cells), 'situation')}, which does not fail the run: "
+        f"{'; '.join(shown)}."
+    )
