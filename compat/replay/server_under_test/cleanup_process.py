@@ -3,6 +3,9 @@
 The cleanup process creates a process group, in which the server under test also runs. The cleanup process reads from a
 pipe that the replay holds open. When the replay ends for any reason, the pipe closes. The cleanup process then deletes
 the replay's directory, which can contain secrets, and kills the process group.
+
+The watchdog of temporary processes is not enough. It misses a server whose wrapper script has already exited, and that
+server would keep serving the recorded data.
 """
 
 from __future__ import annotations

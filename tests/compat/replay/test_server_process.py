@@ -8,6 +8,8 @@ from pyetcd.compat.replay.server_under_test.cleanup_process import workspace
 from pyetcd.compat.replay.server_under_test.connection import Candidate
 from pyetcd.compat.replay.server_under_test.process import CandidateProcess
 
+from pyetcd.launch import watchdog
+from tests.clusters.cluster import eventually
 from tests.upstream_tools import require_tool
 
 pytestmark = pytest.mark.all
@@ -30,3 +32,12 @@ def test_server_with_a_relative_path_listens_only_in_the_private_directory(progr
         assert sum(each.is_socket() and not each.is_symlink() for each in place.directory.rglob("*")) == 2
         assert not place.directory.stat().st_mode & 0o077
     assert {each.name for each in here.iterdir()} == {"etcd", "start"}
+
+
+def test_server_that_its_wrapper_left_in_the_background_ends_with_the_replay():
+    with workspace() as place, closing(CandidateProcess(["sh", "-c", "sleep 300 & echo $!"], place)) as process:
+        process.launch()
+        process.process.wait()
+        server = int(process.log_text())
+        assert watchdog.running(server)
+    eventually(lambda: not watchdog.running(server))
