@@ -7,7 +7,6 @@ and suggests a similar command, option or value.
 from __future__ import annotations
 
 import argparse
-import re
 import sys
 import textwrap
 from collections.abc import Iterable, Sequence
@@ -22,9 +21,6 @@ NEVER_EMPTY = {
     "--ours", "--official", "--cases", "--encryption-provider-config",
 }  # fmt: skip
 """Options whose absence selects another cluster, directory or mode, so that an unset shell variable must not pass."""
-_INVALID_CHOICE = re.compile(
-    r"argument (?P<name>\S+): invalid choice: '(?P<value>.*)' \(choose from (?P<choices>.*)\)$"
-)
 
 
 class CommandParser(argparse.ArgumentParser):
@@ -107,6 +103,15 @@ class CommandParser(argparse.ArgumentParser):
             raise argparse.ArgumentError(action, "the value is empty. Pass a value, or omit the option")
         return super()._get_values(action, arg_strings)
 
+    def _check_value(self, action: argparse.Action, value: Any) -> None:
+        if action.choices is None or value in action.choices:
+            return
+        if action is self._command_action:
+            self.error(self.describe_unknown_command(value))
+        name, choices = argparse.ArgumentError(action, "").argument_name, list(map(str, action.choices))
+        advice = f"(choose from {', '.join(choices)}){did_you_mean(str(value), choices)}"
+        self.error(f'invalid value "{value}" for {name} {advice}')
+
     def describe_unknown(self, argument: str) -> str:
         """Return the message for an unknown argument. A value after ``=`` is omitted, because it can be a secret."""
         name = argument.partition("=")[0]
@@ -121,15 +126,8 @@ class CommandParser(argparse.ArgumentParser):
 
     def error(self, message: str) -> NoReturn:
         """Print the usage and the message to standard error, and exit with status 2."""
-        if found := _INVALID_CHOICE.search(message):
-            message = self._describe_invalid_choice(found["name"], found["value"], found["choices"].replace("'", ""))
         self.print_usage(sys.stderr)
         self.exit(USAGE_ERROR, f"{self.prog}: {message}\n")
-
-    def _describe_invalid_choice(self, name: str, value: str, choices: str) -> str:
-        if self.commands and name == "COMMAND":
-            return self.describe_unknown_command(value)
-        return f'invalid value "{value}" for {name} (choose from {choices}){did_you_mean(value, choices.split(", "))}'
 
 
 class _Formatter(argparse.RawDescriptionHelpFormatter):
