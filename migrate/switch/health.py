@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import re
 import time
 
 import grpc
+from pyetcd.grpc_client.channel import shorten_connection_error
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.client import ClusterClient, is_unimplemented
 from pyetcd.remote_cluster.recent_errors import describe_error
@@ -22,7 +22,6 @@ ALARMS = {
         "'etcdctl alarm disarm'"
     ),
 }
-CONNECTION_PREAMBLE = re.compile("failed to connect to all addresses; .*Failed to connect to remote host: ")
 
 
 class Outage(str):
@@ -34,7 +33,7 @@ class Outage(str):
 
 
 def unreachable(error: Exception) -> Outage:
-    return Outage(f"is unreachable: {CONNECTION_PREAMBLE.sub('', describe_error(error))}")
+    return Outage(f"is unreachable: {shorten_connection_error(describe_error(error))}")
 
 
 class HealthMonitor:

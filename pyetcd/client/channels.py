@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import sys
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
@@ -13,7 +12,7 @@ from typing import Any, NamedTuple, Protocol
 import grpc
 
 from pyetcd.client.core.failures import ClientClosed
-from pyetcd.grpc_client.channel import KEEPALIVE
+from pyetcd.grpc_client.channel import KEEPALIVE, shorten_connection_error
 from pyetcd.grpc_client.credentials import channel_credentials
 from pyetcd.grpc_client.endpoints import parse_endpoints
 from pyetcd.grpc_client.reloading_channels import ReloadingChannel
@@ -33,7 +32,6 @@ OPTIONS: list[tuple[str, int | str]] = [
 CONNECT_FAILURES = ("failed to connect to all addresses", "errors resolving ", "DNS resolution failed")
 LOST = ("Stream removed", "Socket closed", "Connection reset", "Broken pipe", "GOAWAY", "ping timeout", "keepalive")
 UNANSWERED = ("etcdserver: request timed out", "etcdserver: server stopped", "context deadline exceeded")
-REASON_PREFIX = re.compile(r"^.*(?:Failed to connect to remote host: |last error: \w+: \S+: )")
 
 
 class Tls(NamedTuple):
@@ -142,7 +140,7 @@ def to_call_failed(status: Status, target: Target, places: Places) -> CallFailed
     if code == UNKNOWN and text.startswith(UNANSWERED):  # ``etcd grpc-proxy`` keeps the message, but not the code
         code = UNAVAILABLE
     if text.startswith(CONNECT_FAILURES):
-        reason = REASON_PREFIX.sub("", text).removesuffix(".") + places.hint(target.endpoint, text)
+        reason = shorten_connection_error(text).removesuffix(".") + places.hint(target.endpoint, text)
         return NotSent(code, f"{target.endpoint} cannot be reached: {reason}")
     if code == DEADLINE_EXCEEDED and "context" not in text:
         return CallFailed(code, f"{target.endpoint} did not respond within {target.timeout or 0:.3g} s")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from typing import Any
 
@@ -31,6 +32,9 @@ KEEPALIVE: Mapping[str, int | str] = {
     "grpc.http2.bdp_probe": 0,
     "grpc.http2.lookahead_bytes": 1 << 20,
 }
+_CONNECTION_PREAMBLE = re.compile(
+    r"failed to connect to all addresses; .*(?:Failed to connect to remote host: |last error: \w+: \S+: )"
+)
 
 
 def open_channel(
@@ -50,3 +54,8 @@ def open_channel(
     if endpoint.server_name:
         chosen.setdefault("grpc.ssl_target_name_override", endpoint.server_name)
     return library.secure_channel(endpoint.target, credentials or channel_credentials(), list(chosen.items()))
+
+
+def shorten_connection_error(text: str) -> str:
+    """Remove grpcio's long preamble before the reason for a failed connection, such as "Connection refused"."""
+    return _CONNECTION_PREAMBLE.sub("", text)

@@ -10,7 +10,7 @@ from pathlib import Path
 import grpc
 import pytest
 
-from pyetcd.grpc_client.channel import open_channel
+from pyetcd.grpc_client.channel import open_channel, shorten_connection_error
 from pyetcd.grpc_client.credentials import channel_credentials
 from pyetcd.grpc_client.endpoints import parse_endpoints
 from pyetcd.launch.certificates import Authority
@@ -70,3 +70,17 @@ def test_channel_uses_the_name_of_a_unix_socket_as_the_tls_server_name(tmp_path)
     known = channel_credentials(authority.file)
     with echo(path, shown), open_channel(parse_endpoints(f"unixs://{path}")[0], known) as channel:
         assert channel.unary_unary("/echo/Echo")(b"hello", timeout=60) == b"hello"
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ("{}Failed to connect to remote host: Connection refused", "Connection refused"),
+        ("{}Handshake read failed", "Handshake read failed"),
+        ("the login failed: {}Socket closed", "the login failed: Socket closed"),
+        ("etcdserver: no leader", "etcdserver: no leader"),
+    ],
+)
+def test_connection_error_loses_only_the_preamble_of_grpcio(text, expected):
+    preamble = "failed to connect to all addresses; last error: UNKNOWN: ipv4:127.0.0.1:1: "
+    assert shorten_connection_error(text.format(preamble)) == expected
