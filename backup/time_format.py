@@ -10,6 +10,7 @@ import time
 from datetime import UTC, datetime
 
 from pyetcd.command_line import quantities
+from pyetcd.command_line.plurals import pluralize
 
 from .errors import BackupError
 
@@ -72,8 +73,8 @@ def format_duration(milliseconds: int) -> str:
     seconds = milliseconds // 1000
     for size, unit in ((86400, "day"), (3600, "hour"), (60, "minute")):
         if seconds >= 2 * size:
-            return f"{seconds // size} {unit}s"
-    return f"{seconds} second{'' if seconds == 1 else 's'}"
+            return pluralize(seconds // size, unit)
+    return pluralize(seconds, "second")
 
 
 def format_file_time(timestamp: int) -> str:

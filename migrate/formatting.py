@@ -5,6 +5,8 @@ from __future__ import annotations
 import time
 from collections.abc import Iterable, Mapping, Sequence
 
+from pyetcd.command_line.plurals import pluralize
+
 BLOCKS = "▁▂▃▄▅▆▇█"
 
 
@@ -42,11 +44,6 @@ def capitalize_first(text: str) -> str:
     return text[:1].upper() + text[1:]
 
 
-def format_count(number: int, noun: str) -> str:
-    """Format a number with a noun that has a regular plural."""
-    return f"{number:,} {noun}{'' if number == 1 else 's'}"
-
-
 def format_list(items: Iterable[str], limit: int = 5) -> str:
     """Join up to ``limit`` items with commas, and say how many were left out."""
     every = list(items)
@@ -76,7 +73,7 @@ def format_verification(verify: dict[str, float]) -> str:
         return f"running, {verify['compared']:,} of {verify['total']:,} keys"
     if "passed" not in verify:
         return "interrupted; run it again to resume" if "unfinished" in verify else "not run yet"
-    when = f"{format_duration(verify['age_seconds'])} ago, {format_count(int(verify['compared']), 'key')}"
+    when = f"{format_duration(verify['age_seconds'])} ago, {pluralize(int(verify['compared']), 'key')}"
     if verify["passed"]:
         return f"no differences, {when}"
     found = ", ".join(f"{verify[kind]:,} {kind}" for kind in ("missing", "extra", "different"))

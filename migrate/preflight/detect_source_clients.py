@@ -14,12 +14,13 @@ from contextlib import closing
 from dataclasses import asdict, dataclass, field
 from typing import Any
 
+from pyetcd.command_line.plurals import pluralize
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.client import CLIENT_VERSION, ClusterClient
 from pyetcd.remote_cluster.leases import describe_leases, lease_ids
 
 from ..compare.diff import format_key
-from ..formatting import format_count, format_list
+from ..formatting import format_list
 from .source_metrics import Counters, MemberMetrics
 
 MIN_SECONDS, MAX_SECONDS = 2.0, 6.0  # The length of an observation.
@@ -147,10 +148,10 @@ class SourceUsage:
         return [*warnings, fence_effect(fence, auth_enabled, target), advice]
 
     def activity(self) -> str:
-        parts = [format_count(number, f"open {STREAMS[method]}") for method, number in self.direct_streams.items()]
+        parts = [pluralize(number, f"open {STREAMS[method]}") for method, number in self.direct_streams.items()]
         if self.direct_requests:
             requests, versions = (
-                format_count(sum(self.direct_requests.values()), "request"),
+                pluralize(sum(self.direct_requests.values()), "request"),
                 format_list(self.direct_requests),
             )
             parts.append(

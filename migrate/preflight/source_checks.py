@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator
 from typing import Any
 
 import grpc
+from pyetcd.command_line.plurals import pluralize
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster import versions
 from pyetcd.remote_cluster.auth import accepts_password_hashes
@@ -21,7 +22,7 @@ from pyetcd.remote_cluster.versions import parse_version
 
 from ..fencing.fences import ROOT, own_user
 from ..fencing.migration_lock import COMPLETED_PREFIX, LOCK_PREFIX, lock_held_message
-from ..formatting import format_count, format_size
+from ..formatting import format_size
 from ..source.membership import address_of
 from ..source.range_copy import require_complete_listing
 from .context import ClientProxy, Context
@@ -345,7 +346,7 @@ def _check_proxied_clients(source: ClusterFacts, proxy: ClientProxy) -> Iterator
     proxied = None if before is None or after is None else max(before, after)
     yield from (Finding(what, OK, text) for what, text in usage.describe() if what != "direct clients")
     if proxied is not None and (direct := sum(usage.direct_streams.values()) - proxied) > 0:
-        text = f"{format_count(direct, 'open stream')} outside the proxy would undo the cutover. {USE_PROXY}"
+        text = f"{pluralize(direct, 'open stream')} outside the proxy would undo the cutover. {USE_PROXY}"
         yield Finding("direct clients", WARNING, text, Danger.HARMLESS)
     else:
         seen = "unknown" if proxied is None or usage.blind_spot() else "no stream bypasses the proxy"

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import NamedTuple
 
+from pyetcd.command_line.plurals import pluralize
 from pyetcd.remote_cluster.client import CLIENT_VERSION
 
 from ..errors import MigrateError
 from ..fencing.pause import Pause
-from ..formatting import format_count
 from ..preflight.detect_source_clients import SourceUsage, count_requests
 from ..preflight.source_metrics import HEALTH_WATCH, Counters
 from .options import CutoverOptions
@@ -110,8 +110,8 @@ class HoldCheck:
         return Traffic(
             usage,
             f"including {new} to write or to renew a lease" if new else "",
-            format_count(running, "running write") if running > 0 else "",
-            format_count(downloads, "running download") if downloads > 0 else "",
+            pluralize(running, "running write") if running > 0 else "",
+            pluralize(downloads, "running download") if downloads > 0 else "",
         )
 
     def _count_new_writes(self, readings: list[Reading], usage: SourceUsage) -> int:

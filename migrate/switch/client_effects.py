@@ -5,7 +5,9 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator
 
-from ..formatting import capitalize_first, format_count
+from pyetcd.command_line.plurals import pluralize
+
+from ..formatting import capitalize_first
 from ..preflight.source_metrics import HEALTH_WATCH
 from .bypassing_clients import DOWNLOADS, LIKELY_CLIENTS, RENEWAL
 from .options import CutoverOptions
@@ -27,7 +29,7 @@ def describe_silent_members(side: Side) -> Iterator[str]:
 def describe_ended_calls(old: Side, calls: Counter[str] | None) -> Iterator[str]:
     """``calls`` has the open calls of the primary's clients by method, or is None if they are unknown."""
     if (calls is None or calls["Watch"]) and old.is_compacted():
-        watches = "may have watches" if calls is None else f"has {format_count(calls['Watch'], 'open watch stream')}"
+        watches = "may have watches" if calls is None else f"has {pluralize(calls['Watch'], 'open watch stream')}"
         yield (
             f"{capitalize_first(old.name)} has been compacted, and {watches}. A watch that has received nothing since "
             "the compact revision ends with 'required revision has been compacted' when it reconnects. So does the "
@@ -36,7 +38,7 @@ def describe_ended_calls(old: Side, calls: Counter[str] | None) -> Iterator[str]
         )
     if calls and (count := sum(calls[each] for each in WAITING_CALLS)):
         yield (
-            f"The switch ends {format_count(count, 'waiting call')} of the Lock and Election services. After the "
+            f"The switch ends {pluralize(count, 'waiting call')} of the Lock and Election services. After the "
             "switch, restart the clients that do not repeat such a call"
         )
 
@@ -45,7 +47,7 @@ def describe_undo_causes(name: str, calls: Counter[str], proxied: int | None, op
     """Name the calls that outlast the proxy's hold. ``proxied`` counts the endless calls in the proxies, if known."""
     if count := sum(calls[each] for each in DOWNLOADS):
         yield (
-            f"{capitalize_first(name)} is sending {format_count(count, 'snapshot or range stream')}, which can undo "
+            f"{capitalize_first(name)} is sending {pluralize(count, 'snapshot or range stream')}, which can undo "
             "the switch. Wait until the download has finished, and pause scheduled snapshots"
         )
     streams = sum(calls[each] for each in ENDLESS_CALLS)
@@ -58,6 +60,6 @@ def describe_undo_causes(name: str, calls: Counter[str], proxied: int | None, op
             )
     elif (direct := min(streams, streams + calls[HEALTH_WATCH] - proxied)) > 0:
         yield (
-            f"{capitalize_first(name)} has {format_count(direct, 'open stream')} outside the proxy, which would "
+            f"{capitalize_first(name)} has {pluralize(direct, 'open stream')} outside the proxy, which would "
             f"{effect} the switch. {LIKELY_CLIENTS}. Stop the backup, and point other clients at the proxy"
         )

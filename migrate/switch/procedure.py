@@ -10,6 +10,7 @@ import time
 from contextlib import ExitStack
 from typing import Any
 
+from pyetcd.command_line.plurals import pluralize
 from pyetcd.remote_cluster.recent_errors import EXPECTED_ERRORS, describe_error
 from pyetcd.remote_cluster.supervised_thread import run_or_retry_later
 
@@ -19,7 +20,7 @@ from ..engine.handover import name_keys
 from ..errors import MigrateError
 from ..fencing.pause import Pause
 from ..fencing.user_changes import plan_changes
-from ..formatting import capitalize_first, format_count
+from ..formatting import capitalize_first
 from ..state.operation_mutex import OperationLock
 from ..state.states import State
 from .options import CutoverOptions, Direction
@@ -237,7 +238,7 @@ class Switch:
             self.report["late_keys"] = list(map(format_key, keys))
             self._failures.append(
                 f"However, clients still wrote to {self.old.name}, so {self.new.name} lacks the last changes of "
-                f"{format_count(len(keys), 'key')}: {name_keys(keys)}. The field cutover.late_keys of 'pyetcd migrate "
+                f"{pluralize(len(keys), 'key')}: {name_keys(keys)}. The field cutover.late_keys of 'pyetcd migrate "
                 "status --json' lists them all. Stop those clients. Then repeat the changes, or discard "
                 f"{self.new.name} and migrate again with another --data-dir"
             )

@@ -11,11 +11,12 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import partial
 from typing import Any
 
+from pyetcd.command_line.plurals import pluralize
+
 from ..formatting import (
     abridge_warning,
     format_changed_cluster,
     format_copy,
-    format_count,
     format_duration,
     format_past,
     format_size,
@@ -95,7 +96,7 @@ def _hashes(found: Result) -> str:
 
 
 def _reverse(reverse: Result, target: str = "the new member", if_diverged: str = COPIES_AGAIN) -> str:
-    parts = [f"the old cluster is {format_count(reverse['lag_revisions'], 'revision')} behind"]
+    parts = [f"the old cluster is {pluralize(reverse['lag_revisions'], 'revision')} behind"]
     if "last_error" not in reverse:
         parts.append(
             f"the old cluster and {target} have the same history and revision numbers"
@@ -103,18 +104,14 @@ def _reverse(reverse: Result, target: str = "the new member", if_diverged: str =
             else f"the revision numbers of the old cluster and {target} have diverged{if_diverged}"
         )
     if "foreign_writes" in reverse:
-        parts.append(
-            f"clients have made {format_count(reverse['foreign_writes'], 'write')} directly to the old cluster"
-        )
+        parts.append(f"clients have made {pluralize(reverse['foreign_writes'], 'write')} directly to the old cluster")
     return "; ".join(parts)
 
 
 def _operation_summary(report: Result) -> str:
     pause = f", writes paused for {report['pause_ms']} ms" if "pause_ms" in report else ""
     hashes = "; the hashes were DIFFERENT afterward" if report.get("hash_after", {}).get("equal") is False else ""
-    late = (
-        f"; late writes to {format_count(len(report['late_keys']), 'key')} are MISSING" if "late_keys" in report else ""
-    )
+    late = f"; late writes to {pluralize(len(report['late_keys']), 'key')} are MISSING" if "late_keys" in report else ""
     late += "; the check for late writes to kine has NOT finished" if report.get("late_writes_unchecked") else ""
     forced = "forced " if "forced" in report else ""
     return f"{forced}at revision {report['revision']}, {format_past(report['at'])}{pause}{hashes}{late}"
@@ -149,7 +146,7 @@ STATUS: Fields = {
     "revision": ("Revision", str),
     "position": ("Revision", str),
     "source_revision": ("Source revision", str),
-    "lag_revisions": ("Lag", lambda lag: format_count(lag, "revision")),
+    "lag_revisions": ("Lag", lambda lag: pluralize(lag, "revision")),
     "lag_seconds": ("Lag in time", "{:.1f} s".format),
     "lag_trend": ("Lag trend", str),
     "synced_at": ("Last in sync", format_past),
@@ -217,7 +214,7 @@ def _auth(auth: Result) -> str:
     if "reason" in auth:
         return f"not compared: {auth['reason']}"
     details = "".join(f"\n{each}" for each in auth.get("differences", ()))
-    return f"{format_count(auth['users'], 'user')}, {'equal' if auth['equal'] else 'DIFFERENT'}{details}"
+    return f"{pluralize(auth['users'], 'user')}, {'equal' if auth['equal'] else 'DIFFERENT'}{details}"
 
 
 def _compared_side(outcome: Result) -> str:

@@ -10,11 +10,12 @@ import time
 from collections.abc import Sequence
 from typing import Any
 
+from pyetcd.command_line.plurals import pluralize
 from pyetcd.pb.mirror_pb2 import MirrorRequest
 from pyetcd.remote_cluster.client import RETRY_SECONDS
 
 from ...errors import MigrateError
-from ...formatting import format_count, format_past
+from ...formatting import format_past
 from ...mirror_interface import MirrorMember
 from ...preflight.results import WARNING, Danger, Finding
 from ...state.changed_clusters import mismatch
@@ -132,7 +133,7 @@ def loss_report(
     synced_at = max(synced_at, state_file.get("synced_at", 0.0))
     warnings = [f"The mirror has revision {revision}. It lacks any writes that the source accepted after that revision"]
     if source_revision > revision:
-        lost = format_count(source_revision - revision, "revision")
+        lost = pluralize(source_revision - revision, "revision")
         warnings.append(f"The source had reached revision {source_revision}, so the mirror lacks at least {lost}")
     if synced_at:
         when = format_past(synced_at)
