@@ -6,12 +6,14 @@ The detection works even if the cluster ID has not changed.
 from __future__ import annotations
 
 import threading
+from collections.abc import Iterator
 
 import grpc
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.kv_pb2 import Event
 from pyetcd.remote_cluster.client import ClusterClient
 from pyetcd.remote_cluster.errors import TimelineChanged
+from pyetcd.remote_cluster.identity_evidence import Evidence, Identity, LogPosition, RaftLog, Revision, judge_identity
 from pyetcd.remote_cluster.watch_reader import WatchReader
 
 from ..manifest import SourcePosition
@@ -92,20 +94,16 @@ class SourceGuard:
     def check_position(self) -> None:
         """Raise TimelineChanged if the source cluster's revision and Raft index indicate a restore.
 
-        The cluster counts as restored in two cases:
-
-        - The revision has decreased.
-        - The revision has grown by a larger amount than the Raft index. Normally, each revision needs a Raft log entry.
-
         The check reads no past changes, so it also works if the restored cluster has been compacted.
         """
+        if judge_identity(self._position_evidence()).identity is Identity.CHANGED:
+            raise TimelineChanged
+
+    def _position_evidence(self) -> Iterator[Evidence]:
         known, last = self.position, self._buffer.last
         header = self._source.range(rpc.RangeRequest(key=b"\0", count_only=True)).header
-        if header.revision < max(last, known.revision):
-            raise TimelineChanged
+        yield Revision(max(last, known.revision), header.revision)
         status = self._source.status()
-        is_comparable = status.raftIndex and status.header.member_id == header.member_id  # Another member may lag.
-        # Normally, each new revision needs a Raft log entry. A restore breaks this rule, because it starts a new log
-        # and ``--bump-revision`` adds revisions without log entries.
-        if is_comparable and status.raftIndex - known.raft_index < header.revision - known.revision:
-            raise TimelineChanged
+        if status.raftIndex and status.header.member_id == header.member_id:  # Another member may lag.
+            found = LogPosition(header.revision, status.raftIndex)
+            yield RaftLog(LogPosition(known.revision, known.raft_index), found, may_lag=False)

@@ -7,7 +7,6 @@ older facts too, so its position in the Raft log is compared as well.
 from __future__ import annotations
 
 from operator import itemgetter
-from typing import NamedTuple
 
 import grpc
 
@@ -15,6 +14,7 @@ from pyetcd.pb import rpc_pb2 as rpc
 
 from .client import ClusterClient, error_message, is_compacted
 from .errors import MemberExited
+from .identity_evidence import LogPosition
 
 MAX_CHANGES = 16
 ModRevisions = dict[bytes, int]
@@ -82,21 +82,6 @@ class ClusterFingerprint:
         for key in [key for key, revision in self.current.items() if current.get(key) != revision]:
             self.retire(key)
         self.current = current
-
-
-class LogPosition(NamedTuple):
-    """A Raft index, and a revision that the cluster had not exceeded at that index."""
-
-    revision: int
-    raft_index: int
-
-    def is_restored_at(self, later: LogPosition) -> bool:
-        """Return whether the revision has risen by more than the Raft index, which only a restore can cause.
-
-        A Raft entry creates at most one revision. A restore begins a new log, and can also bump the revision. Unlike
-        the history of the keys, this evidence survives a compaction.
-        """
-        return later.revision - self.revision > max(later.raft_index - self.raft_index, 0)
 
 
 def read_log_position(cluster: ClusterClient) -> LogPosition | None:

@@ -8,7 +8,8 @@ cluster. So is a cluster whose Raft log shows that it was restored from a snapsh
 The caller may have a copy of the cluster's data with the same revision numbers. In that case, this module also checks
 that the cluster and the copy have the same history, by comparing their hashes.
 
-ClusterIdentity has three checks:
+``judge_identity`` in identity_evidence.py has the rules. The checks of ClusterIdentity differ only in how much evidence
+they collect for that function. These are the main checks:
 
 - ``verify`` is the full check. It runs before the first request to an endpoint, and again whenever the connection may
   have been replaced.
@@ -19,9 +20,10 @@ ClusterIdentity has three checks:
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
+from itertools import islice
 from threading import Lock, RLock
 from typing import Any, Protocol
 
@@ -33,7 +35,6 @@ from .client import TXN, ClusterClient
 from .cluster_fingerprint import (
     MAX_CHANGES,
     ClusterFingerprint,
-    LogPosition,
     ModRevisions,
     has_change,
     read_log_position,
@@ -41,6 +42,19 @@ from .cluster_fingerprint import (
 )
 from .endpoint_check import READS
 from .errors import ClusterError, ClusterUnavailable, MemberExited, UnverifiedCluster, WrongCluster
+from .identity_evidence import (
+    ClusterId,
+    Evidence,
+    History,
+    Identity,
+    KeyDeletion,
+    KeyWrite,
+    LogPosition,
+    NoKeys,
+    RaftLog,
+    Revision,
+    judge_identity,
+)
 from .member_discovery import MemberDiscovery
 
 DELETE = 1
@@ -266,17 +280,17 @@ class ClusterIdentity:
 
     def check_connection(self, cluster: ClusterClient) -> None:
         with self._advising():
-            header = self._header(cluster, cluster.endpoint)
+            header = self._header(cluster)
             if not self._matches_fingerprint(cluster):
-                self._has_known_change(cluster, cluster.endpoint, header)  # This raises the error for a contradiction.
-            self._require_not_restored(cluster, header)
+                self._require_unchanged(cluster, header, self._key_evidence(cluster))
+            self._require_unchanged(cluster, header, [self._raft_log(cluster)])
 
     def is_contradicted_by(self, cluster: ClusterClient) -> bool:
         """Return whether ``cluster`` is provably another cluster. Unlike ``verify``, this method saves nothing."""
         try:
-            header = self._header(cluster, cluster.endpoint)
-            self._has_known_change(cluster, cluster.endpoint, header)
-            self._require_not_restored(cluster, header)
+            header = self._header(cluster)
+            self._require_unchanged(cluster, header, self._key_evidence(cluster))
+            self._require_unchanged(cluster, header, [self._raft_log(cluster)])
         except WrongCluster:
             return True
         return False
@@ -291,11 +305,9 @@ class ClusterIdentity:
                 self.check_endpoints()
 
     def _matches_fingerprint(self, cluster: ClusterClient) -> bool:
-        for key, revision in self._latest_first():
-            found = has_change(cluster, key, revision)
-            if found is not None:
-                return found
-        return False
+        """Check only the latest write that can still be read."""
+        readable = (each for each in self._key_writes(cluster) if each.is_found is not None)
+        return judge_identity(islice(readable, 1)).identity is Identity.SAME
 
     def verify(self, endpoint: str) -> None:
         """Check that ``endpoint`` belongs to the expected cluster, by comparing the cluster ID, revision and history.
@@ -343,22 +355,18 @@ class ClusterIdentity:
 
     def _verify(self, endpoint: str) -> None:
         cluster = self.client.for_endpoint(endpoint)
-        header = self._header(cluster, endpoint)
+        header = self._header(cluster)
         with self._verify_lock:  # Read keys from one member at a time, in case a read crashes the member.
             self._verify_history(cluster, endpoint, header)
 
     def _verify_history(self, cluster: ClusterClient, endpoint: str, header: rpc.ResponseHeader) -> None:
-        recognized = self._has_known_change(cluster, endpoint, header) or self._is_empty(cluster)
-        shares = self._compare_history(endpoint)
-        if shares is False:
-            raise self._wrong_cluster(
-                endpoint, header, "the endpoint's revision history does not match the history of the expected cluster"
-            )
-        if not (recognized or shares):
-            self._require_not_restored(cluster, header)
+        identity = self._require_unchanged(cluster, header, self._history_evidence(cluster))
+        log = self._raft_log(cluster)
+        self._require_unchanged(cluster, header, [log])
+        if identity is Identity.UNKNOWN:
             raise UnverifiedCluster(f"cannot verify that {endpoint} belongs to the cluster that {self.operation} uses")
         with suppress(MemberExited):
-            self._update_fingerprint(cluster, self._require_not_restored(cluster, header))
+            self._update_fingerprint(cluster, log.found)
         with self._lock:
             self.mismatch = self._refusal = None
             self._failed.clear()
@@ -366,8 +374,23 @@ class ClusterIdentity:
             self.state_file.save(**self.as_dict())
         self._verified.add(endpoint)
 
-    def _header(self, cluster: ClusterClient, endpoint: str) -> rpc.ResponseHeader:
-        """Return a response header from ``endpoint``. Raises WrongCluster for another ID or a lower revision."""
+    def _require_unchanged(
+        self, cluster: ClusterClient, header: rpc.ResponseHeader, evidence: Iterable[Evidence]
+    ) -> Identity:
+        """Return SAME or UNKNOWN. Raises WrongCluster if the evidence shows that the cluster has changed."""
+        identity, reason = judge_identity(evidence)
+        if identity is Identity.CHANGED:
+            raise WrongCluster(
+                f"{cluster.endpoint} does not belong to the cluster that {self.operation} uses, because {reason}. The "
+                f"endpoint reports cluster ID {header.cluster_id:x}, and the expected ID is {self.cluster_id or 0:x}. "
+                f"The cluster at {cluster.endpoint} was not modified"
+            )
+        return identity
+
+    # -- collecting evidence -----------------------------------------------------------------------------------------
+
+    def _header(self, cluster: ClusterClient) -> rpc.ResponseHeader:
+        """Return a response header from ``cluster``. Raises WrongCluster for another ID or a lower revision."""
         before = self.revision
         try:
             header = cluster.range(rpc.RangeRequest(key=b"\0", count_only=True)).header
@@ -377,92 +400,35 @@ class ClusterIdentity:
             if found is None or found.cluster_id == self.cluster_id:
                 raise
             header = found
-        if self.cluster_id is not None and header.cluster_id != self.cluster_id:
-            raise self._wrong_cluster(endpoint, header, "the cluster IDs differ")
-        if header.revision < before:
-            raise self._wrong_cluster(
-                endpoint,
-                header,
-                f"the server at this endpoint is at revision {header.revision}, but the expected cluster had already "
-                f"reached revision {before}",
-            )
+        evidence = ClusterId(self.cluster_id, header.cluster_id), Revision(before, header.revision)
+        self._require_unchanged(cluster, header, evidence)
         return header
 
-    def _has_known_change(self, cluster: ClusterClient, endpoint: str, header: rpc.ResponseHeader) -> bool:
-        """Return whether the revision history of ``cluster`` matches the history of the expected cluster.
-
-        The method searches the history for writes that this process saw earlier in the expected cluster.
-
-        Args:
-            cluster: The client for the endpoint to check.
-            endpoint: The endpoint's address, for the error message.
-            header: The endpoint's response header, for the error message.
-
-        Returns:
-            True if the history contains at least one of those writes. False if no write could be checked, for example
-            because the revisions are compacted.
-
-        Raises:
-            WrongCluster: If an expected write is missing from the history.
-        """
-        recognized = False
-        for key, revision in self._latest_first():
-            found = has_change(cluster, key, revision)
-            if found is False:
-                text = key.decode("utf-8", "backslashreplace")
-                raise self._wrong_cluster(
-                    endpoint,
-                    header,
-                    f"the revision histories differ. The key {text} changed at revision {revision} in the expected "
-                    "cluster, but not at this endpoint",
-                )
-            recognized = recognized or found is True
-        self._require_no_deleted_key(cluster, header)
-        return recognized
-
-    def _require_no_deleted_key(self, cluster: ClusterClient, header: rpc.ResponseHeader) -> None:
-        """Raise WrongCluster if the last deletion is undone. Unlike a put, that shows even after a compaction."""
-        if (deletion := self._deletion) is None:
-            return
-        key, revision = deletion
-        with suppress(MemberExited):
-            if 0 < read_mod_revision(cluster, key) < revision:
-                text = key.decode("utf-8", "backslashreplace")
-                reason = f"it still has the key {text}, which the expected cluster deleted at revision {revision}"
-                raise self._wrong_cluster(cluster.endpoint, header, reason)
-
-    def _require_not_restored(self, cluster: ClusterClient, header: rpc.ResponseHeader) -> LogPosition | None:
-        """Return the cluster's position in its Raft log. Raises WrongCluster if that position reveals a restore."""
-        known, found = self._log_position, read_log_position(cluster)
-        if known and found and known.is_restored_at(found):
-            raise self._wrong_cluster(cluster.endpoint, header, "it was restored from a snapshot")
-        return found
-
-    def _is_empty(self, cluster: ClusterClient) -> bool:
-        """Return True if ``cluster`` has no keys and no identifying data is saved for the expected cluster.
-
-        Such a cluster is accepted as the expected cluster, because it has no data that a write could damage.
-        """
-        everything = rpc.RangeRequest(key=b"\0", range_end=b"\0", limit=1, keys_only=True)
-        return not (self.fingerprint or cluster.range(everything).kvs)
-
-    def _compare_history(self, endpoint: str) -> bool | None:
-        try:
-            return self.shares_history(self.client.for_endpoint(endpoint, self.client.retry_timeout))
-        except (ClusterUnavailable, MemberExited):  # Hashing may time out. The next request detects a lost connection.
-            return None
-
-    def _latest_first(self) -> list[tuple[bytes, int]]:
+    def _key_writes(self, cluster: ClusterClient) -> Iterator[KeyWrite]:
+        """Look up the writes of the fingerprint, beginning with the latest one."""
         with self._lock:
-            return self.fingerprint.latest_first()
+            writes = self.fingerprint.latest_first()
+        for key, revision in writes:
+            yield KeyWrite(key, revision, has_change(cluster, key, revision))
 
-    def _wrong_cluster(self, endpoint: str, header: rpc.ResponseHeader, reason: str) -> WrongCluster:
-        return WrongCluster(
-            f"{endpoint} does not belong to the cluster that {self.operation} uses, because {reason}. The endpoint "
-            "reports "
-            f"cluster ID {header.cluster_id:x}, and the expected ID is {self.cluster_id or 0:x}. The cluster at "
-            f"{endpoint} was not modified"
-        )
+    def _key_evidence(self, cluster: ClusterClient) -> Iterator[Evidence]:
+        yield from self._key_writes(cluster)
+        if (deletion := self._deletion) is not None:
+            key, revision = deletion
+            with suppress(MemberExited):
+                yield KeyDeletion(key, revision, read_mod_revision(cluster, key))
+
+    def _history_evidence(self, cluster: ClusterClient) -> Iterator[Evidence]:
+        yield from self._key_evidence(cluster)
+        everything = rpc.RangeRequest(key=b"\0", range_end=b"\0", limit=1, keys_only=True)
+        if not (self.fingerprint or cluster.range(everything).kvs):
+            yield NoKeys()
+        # Hashing may time out. The next request detects a lost connection.
+        with suppress(ClusterUnavailable, MemberExited):
+            yield History(self.shares_history(self.client.for_endpoint(cluster.endpoint, self.client.retry_timeout)))
+
+    def _raft_log(self, cluster: ClusterClient) -> RaftLog:
+        return RaftLog(self._log_position, read_log_position(cluster))
 
     # -- the saved identity ------------------------------------------------------------------------------------------
 
@@ -475,17 +441,17 @@ class ClusterIdentity:
 
         Raises ClusterUnavailable if the client ``cluster`` is now connected to a different cluster.
         """
-        known, found = self._log_position, read_log_position(cluster)
-        if known and found and known.is_restored_at(found):
+        log = self._raft_log(cluster)
+        if judge_identity([log]).identity is Identity.CHANGED:
             self.mark_unverified()
             raise ClusterUnavailable(f"{cluster.endpoint} now belongs to a different cluster than before")
-        self._update_fingerprint(cluster, found)
+        self._update_fingerprint(cluster, log.found)
 
     def _update_fingerprint(self, cluster: ClusterClient, position: LogPosition | None) -> None:
         page = cluster.range(rpc.RangeRequest(key=b"\0", range_end=b"\0", limit=MAX_CHANGES // 2, keys_only=True))
         first = {kv.key: kv.mod_revision for kv in sorted(page.kvs, key=lambda kv: not kv.lease)}
         others = {key: read_mod_revision(cluster, key) for key in list(self.fingerprint.current) if key not in first}
-        if any(has_change(cluster, *each) is False for each in self._latest_first()[:1]):
+        if judge_identity(islice(self._key_writes(cluster), 1)).identity is Identity.CHANGED:
             raise ClusterUnavailable(f"{cluster.endpoint} now belongs to a different cluster than before")
         with self._lock:
             current = self.fingerprint.current.items()

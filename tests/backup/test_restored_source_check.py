@@ -41,6 +41,7 @@ def check(current: Source, revision: int, raft_index: int, position: SourcePosit
     [
         pytest.param(b"1", 2, 30, KNOWN, id="lower revision"),
         pytest.param(b"1", 50, 55, KNOWN, id="new Raft log"),
+        pytest.param(b"1", 3, 5, KNOWN, id="new Raft log at the same revision"),
         pytest.param(b"1", 1_000_000_002, 5, SourcePosition(), id="bumped revision without a known position"),
         pytest.param(b"other", 3, 20, KNOWN, id="only an earlier write differs"),
     ],

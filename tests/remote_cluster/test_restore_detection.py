@@ -6,7 +6,6 @@ import pytest
 
 from pyetcd.pb.kv_pb2 import Event, KeyValue
 from pyetcd.remote_cluster.client import ClusterClient
-from pyetcd.remote_cluster.cluster_fingerprint import LogPosition
 from pyetcd.remote_cluster.cluster_identity import ClusterIdentity
 from pyetcd.remote_cluster.errors import ClusterUnavailable, WrongCluster
 from tests.migrate.workload import Client
@@ -19,14 +18,6 @@ BUMP = "--bump-revision=1000", "--mark-compacted"
 
 class MemoryStore(dict):
     save = dict.update
-
-
-@pytest.mark.parametrize(
-    ("revision", "raft_index", "is_restored"),
-    [(100, 200, False), (150, 250, False), (150, 900, False), (90, 180, False), (151, 250, True), (101, 5, True)],
-)
-def test_revision_that_outruns_the_raft_log_shows_a_restore(revision, raft_index, is_restored):
-    assert LogPosition(100, 200).is_restored_at(LogPosition(revision, raft_index)) is is_restored
 
 
 @pytest.fixture(params=["etcd", "pyetcd"])

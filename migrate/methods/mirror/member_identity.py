@@ -10,7 +10,7 @@ from typing import Any
 
 from pyetcd.errors import Compacted
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.remote_cluster.cluster_fingerprint import LogPosition
+from pyetcd.remote_cluster.identity_evidence import Identity, LogPosition, RaftLog, judge_identity
 
 from ...mirror_interface import MirrorMember
 from ...state.changed_clusters import mismatch
@@ -33,7 +33,7 @@ def find_member_mismatch(member: MirrorMember, state_file: StateFile, lock_key: 
     now, known = LogPosition(member.revision, member.status().raftIndex), state_file.get("member", {}).get("log")
     if now.revision < (replicated := state_file.get("reverse_at", 0)):
         return f"{changed}: it is at revision {now.revision}, but had already reached revision {replicated}"
-    if known and LogPosition(*known).is_restored_at(now):
+    if known and judge_identity([RaftLog(LogPosition(*known), now)]).identity is Identity.CHANGED:
         return f"{changed}: its Raft log does not continue the earlier log"
     if known and state_file.get("claim"):
         with suppress(Compacted):
