@@ -18,7 +18,8 @@ POLL_SECONDS = 1.0
 PATIENCE = 15
 """The number of failed attempts with free space that lead to a restart. RocksDB looks for space every five seconds."""
 
-Restart = Callable[[EtcdError], object]
+Restart = Callable[[EtcdError], bool]
+"""Begins a restart of the process, or returns False if that is impossible at the moment."""
 
 
 class DiskRecovery:
@@ -80,8 +81,7 @@ class DiskRecovery:
             return
         self._attempts_with_space += 1
         if self._storage.wal.failure is not None or is_over_quota(failure) or self._attempts_with_space >= PATIENCE:
-            if self._restart is None:  # A liveness probe can restart the server instead.
-                status.waits_for_space = False
-            else:
+            if self._restart is not None and self._restart(failure):
                 self.stop()
-                self._restart(failure)
+            else:  # A liveness probe can restart the server instead.
+                status.waits_for_space = False

@@ -19,8 +19,8 @@ from tests.servers import Server, free_ports
 
 
 @pytest.fixture
-def disk(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[SmallDisk]:
-    disk = SmallDisk(tmp_path / "small", getattr(request, "param", 200))
+def disk(tmp_path: Path) -> Iterator[SmallDisk]:
+    disk = SmallDisk(tmp_path / "small", 200)
     yield disk
     disk.close()
 
@@ -130,16 +130,17 @@ def test_migration_waits_for_free_disk_space_if_it_must_copy_the_source_cluster_
 
 
 @pytest.mark.all
-@pytest.mark.parametrize("disk", [600], indirect=True)
-def test_replication_recovers_from_a_failed_wal_write_after_disk_space_is_freed(
+def test_replication_resumes_without_a_restart_after_a_failed_database_write(
     source: Server, mirror: Mirror, disk: SmallDisk
 ) -> None:
     client = Client(source.endpoint)
     disk.fill()
-    for n in range(80):  # more than one WAL segment
+    for n in range(80):  # The first checkpoint fails before the WAL needs another segment.
         client.put(b"large%d" % (n % 4), bytes(1 << 20))
     assert until(lambda: "the mirror" in standing(mirror))
     disk.free()
     revision = client.put(b"k", b"1")
     assert until(lambda: mirror.has(revision))
     assert until(lambda: not standing(mirror))
+    assert run_subcommand("verify", mirror.data_dir)["passed"]
+    assert "restarting the server" not in mirror.log_text()

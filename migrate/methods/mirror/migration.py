@@ -184,6 +184,13 @@ class Migration:
             self.replication.replicator.request_stop()
         self.fence.primary_lease.revoke(SHUTDOWN_TIMEOUT_SECONDS)
 
+    def can_restart(self) -> bool:
+        """Return whether a new process would serve the member's data again, without first copying the source."""
+        state = self.state_file.state
+        if self.shutdown_requested or state is State.DONE:  # ``prepare`` rejects a completed migration.
+            return False
+        return state in PRIMARY_STATES or bool(self.state_file.get("moved_in"))
+
     def _run(self, member: MirrorMember) -> None:
         self.source.has_comparable_history = self.state_file.get("base") != "range"
         replication = self._target.replication = self._build_replication(member)

@@ -16,6 +16,7 @@ from pyetcd.server.process.unused_libraries import leave_out_unused_libraries
 
 if TYPE_CHECKING:
     from pyetcd.server.mirror.migration_interface import MirrorControl
+    from pyetcd.server.process.restart import Restarter
     from pyetcd.server.process.serve import Process, ServerLike
 
 
@@ -27,6 +28,7 @@ def serve_mirror(
     accepts_writes: bool = False,
     on_signal: Callable[[], object] = lambda: None,
     on_stopping: Callable[[], object] = lambda: None,
+    restarter: Restarter | None = None,
 ) -> int:
     """Run the migration's new pyetcd member until the member stops, and return the exit status.
 
@@ -38,6 +40,7 @@ def serve_mirror(
         accepts_writes: Whether the member accepts writes from the start.
         on_signal: A callback that runs each time the process receives a shutdown signal.
         on_stopping: A callback that runs on a separate thread before the member begins to stop.
+        restarter: Restarts the process after a full disk.
     """
     leave_out_unused_libraries()
     from pyetcd.server.mirror.server import MirrorServer
@@ -53,7 +56,7 @@ def serve_mirror(
             server, accepts_writes=accepts_writes, on_serving=begin, on_stopping=on_stopping, stop_server=process.stop
         )
 
-    return serve(config, log, build)
+    return serve(config, log, build, restarter=restarter)
 
 
 class FinalTask:

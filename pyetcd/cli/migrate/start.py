@@ -55,6 +55,7 @@ from pyetcd.remote_cluster.recent_errors import EXPECTED_ERRORS
 from pyetcd.server.datadir.classify import MIGRATE_KINDS
 from pyetcd.server.datadir.import_snapshot import MirrorBuilder
 from pyetcd.server.datadir.unstarted_copy import mark_unstarted_copy
+from pyetcd.server.process.restart import Restarter
 from pyetcd.server.process.signals import exit_process
 from pyetcd.storage.data_directory import keep_lock_across_exec
 
@@ -126,6 +127,11 @@ class StartCommand:
 
     def run(self) -> int:
         migration = self._migration
+        restarter = Restarter(self._restart, migration.can_restart)
+        try:
+            self._config = restarter.resume(self._config, self._log)
+        except FatalExit as ending:
+            return report_fatal_exit(ending)
         with ExitStack() as closing:
             self._prepare(closing)
             self._apply_adopted_settings()
@@ -140,9 +146,11 @@ class StartCommand:
                 accepts_writes=self._state_file.state in PRIMARY_STATES,
                 on_signal=migration.request_shutdown,
                 on_stopping=migration.prepare_shutdown,
+                restarter=restarter,
             )
         exit_on_next_signal()
         if migration.restart_needed and not migration.shutdown_requested and status == 0:
+            self._log.info("mirror: restarting to load the new copy of the source's data")
             self._restart()
         if closed := leftover_fence_message(self._state_file):
             self._log.error(
@@ -167,7 +175,6 @@ class StartCommand:
                 self._log.warn("mirror: settings", problem=migration.options.start_warning)
 
     def _restart(self) -> None:
-        self._log.info("mirror: restarting to load the new copy of the source's data")
         keep_lock_across_exec(self._lock_fd)
         verb, *argv = with_credentials(self._args.words, self._options.access)
         chosen = [] if self._args.data_dir else [f"--data-dir={self._choices.data_dir}"]

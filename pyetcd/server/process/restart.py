@@ -24,10 +24,16 @@ MAX_FLUSH_BYTES = 128 << 20
 
 
 class Restarter:
-    """Both ends of a restart. ``execute`` replaces this program with the same command."""
+    """Both ends of a restart.
 
-    def __init__(self, execute: Callable[[], object]) -> None:
+    Args:
+        execute: Replaces this program with the same command.
+        is_possible: Returns whether that command would serve the member's data again.
+    """
+
+    def __init__(self, execute: Callable[[], object], is_possible: Callable[[], bool] = lambda: True) -> None:
         self._execute = execute
+        self.is_possible = is_possible
         wal_bytes, _, rest = os.environ.pop(VARIABLE, "").partition(":")
         flush_bytes, _, self._data_dir = rest.partition(":")
         self._wal_bytes = int(wal_bytes) if wal_bytes.isdecimal() else 0
@@ -40,6 +46,8 @@ class Restarter:
 
     def restart(self, config: Config, log: Logger, error: BaseException) -> None:
         """Restart the command because of ``error``. This method returns only if that is impossible."""
+        if not self.is_possible():
+            return
         is_repeated = self._resumed_at is not None and time.monotonic() < self._resumed_at + SETTLED_SECONDS
         flush_bytes = min(2 * self._flush_bytes + START_BYTES, MAX_FLUSH_BYTES) if is_repeated else 0
         os.environ[VARIABLE] = f"{wal_space_needed(error)}:{flush_bytes}:{config.data_dir}"

@@ -6,9 +6,7 @@ mirror needs, or if their histories differ, the migration makes a new copy of th
 
 from __future__ import annotations
 
-import shutil
-
-from pyetcd.errors import DamagedState, DiskFailure
+from pyetcd.errors import DiskFailure
 from pyetcd.remote_cluster.errors import Diverged, SourceCompacted
 from pyetcd.remote_cluster.recent_errors import ErrorTracker
 from pyetcd.remote_cluster.supervised_thread import RETRY_INTERVAL_SECONDS, SupervisedThread
@@ -21,9 +19,6 @@ from ....state.state_file import StateFile
 from ..copy.full_resync import FullResync
 from .auth_sync import AuthSync
 from .lease_sync import LeaseSync
-
-FREE_BYTES = 200 << 20
-"""The free space that a member needs to restart after a failed WAL write: two WAL segments and one table."""
 
 
 class SourceReplicator:
@@ -98,9 +93,7 @@ class SourceReplicator:
     def _handle_failure(self, problem: Exception) -> float:
         if isinstance(problem, (SourceCompacted, Diverged)):
             self._start_resync(problem)
-        elif isinstance(problem, DiskFailure) and not isinstance(problem, DamagedState):
-            self._restart_if_disk_has_space(problem)
-        elif self._session is not None:
+        elif self._session is not None and not isinstance(problem, DiskFailure):  # The member recovers by itself.
             self.source.next_endpoint(self._session.endpoint)
         return RETRY_INTERVAL_SECONDS
 
@@ -111,16 +104,3 @@ class SourceReplicator:
         self.source.identity.check_still_same()  # verify the source again before its data replaces the mirror's
         self._work.stop()
         self.resync.begin(problem)
-
-    def _restart_if_disk_has_space(self, problem: DiskFailure) -> None:
-        """Handle a failed WAL write: if the disk has free space again, restart the process.
-
-        Only a restart makes the member accept writes again after such a failure.
-        """
-        if shutil.disk_usage(self.state_file.data_dir).free > FREE_BYTES:
-            self.errors.record(
-                "restarting the member after a failed write to its write-ahead log (WAL), because the disk has free "
-                "space again",
-                problem,
-            )
-            self.resync.restart()
