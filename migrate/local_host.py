@@ -6,6 +6,11 @@ import socket
 from typing import Any
 
 
+def is_loopback_host(host: str) -> bool:
+    """Return whether only this machine can reach a host. Unlike ``is_local_host``, this resolves no name."""
+    return host in ("localhost", "::1") or host.startswith("127.")
+
+
 def is_local_host(host: str) -> bool:
     """Return whether an IP address or host name belongs to this machine."""
     try:

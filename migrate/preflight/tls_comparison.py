@@ -7,6 +7,7 @@ from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 
 from pyetcd.remote_cluster.client import AccessSettings
 
+from ..local_host import is_loopback_host
 from ..source.member_http_client import fetch_argv
 from ..source.membership import host_of
 from .results import BLOCKER, OK, WARNING, Danger, Finding
@@ -193,7 +194,7 @@ def _exposure(url: str) -> int:
 def is_loopback(url: str) -> bool:
     """Return whether only this machine can reach ``url``. A Unix socket has no host."""
     host = host_of(url)
-    return host in ("", "::1") or host.startswith("127.")
+    return not host or is_loopback_host(host)
 
 
 def _listen_urls(flags: TLSFlags, side: str) -> list[str]:

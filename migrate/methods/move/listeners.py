@@ -6,7 +6,7 @@ from functools import cache
 from typing import NamedTuple, Self
 from urllib.parse import urlsplit
 
-from ...local_host import is_local_host
+from ...local_host import is_local_host, is_loopback_host
 from ...preflight.flag_table import FlagValues
 
 LISTEN_FLAGS = ("listen-client-urls", "listen-peer-urls", "listen-client-http-urls", "listen-metrics-urls")
@@ -20,10 +20,6 @@ class Address(NamedTuple):
 
     def __str__(self) -> str:
         return f"{self.scheme}://{f'[{self.host}]' if ':' in self.host else self.host}:{self.port}"
-
-    @property
-    def is_loopback(self) -> bool:
-        return self.host in ("localhost", "::1") or self.host.startswith("127.")
 
     def overlaps(self, other: Self) -> bool:
         hosts = {"127.0.0.1" if each.host == "localhost" else each.host for each in (self, other)}
@@ -82,7 +78,7 @@ class Machines:
         advertised = addresses(old.get("initial-advertise-peer-urls" if is_peer else "advertise-client-urls", ""))
         main = next((each for each in advertised if each.port in {one.port for one in listed}), (*listed, own)[0])
         same_port = [each for each in listed if each.port == main.port]
-        own_hosts = {each.host for each in (*advertised, *same_port) if not each.is_loopback} or {main.host}
+        own_hosts = {each.host for each in (*advertised, *same_port) if not is_loopback_host(each.host)} or {main.host}
         found = addresses(old.get(name, ""))
         if name in LISTEN_FLAGS[:2]:
             wide = [own._replace(host=each.host) for each in same_port if each.host in WILDCARDS]
@@ -97,7 +93,7 @@ class Machines:
                 if new.overlaps(own):
                     continue
                 is_usable = not any(map(new.overlaps, used))
-            elif is_usable := is_own or each.is_loopback or each.host in WILDCARDS:
+            elif is_usable := is_own or is_loopback_host(each.host) or each.host in WILDCARDS:
                 # A name has no known IP address, and a private port without TLS must not open on every interface.
                 is_usable = not (is_own and own.host in WILDCARDS and each.scheme == "http" != main.scheme)
                 if any(map(new.overlaps, used)):

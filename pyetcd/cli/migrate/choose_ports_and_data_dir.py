@@ -16,6 +16,7 @@ from pathlib import Path
 
 from pyetcd.cli.migrate.config import config_file, effective_settings
 from pyetcd.migrate.errors import MigrateError
+from pyetcd.migrate.local_host import is_loopback_host
 from pyetcd.migrate.source.membership import address_of, known_endpoints, known_members
 from pyetcd.migrate.state.state_file import StateFile
 from pyetcd.migrate.state.states import PRIMARY_STATES, State
@@ -169,7 +170,7 @@ def _source_ports(endpoints: Iterable[str]) -> Iterator[int]:
     """
     for endpoint in endpoints:
         host, _, port = normalize_endpoint(endpoint).rpartition(":")
-        if port.isdecimal() and (host in ("localhost", "[::1]", "0.0.0.0") or host.startswith("127.")):
+        if port.isdecimal() and (host == "0.0.0.0" or is_loopback_host(host.strip("[]"))):
             yield from (int(port), int(port) + 1)
 
 
