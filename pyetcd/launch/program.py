@@ -117,6 +117,22 @@ class Program:
         """
         started = time.perf_counter()
         self.launch()
+        launch_seconds = time.perf_counter() - started
+        return launch_seconds + self.wait_until_ready(timeout)
+
+    def wait_until_ready(self, timeout: float = READY_SECONDS) -> float:
+        """Wait until the server that ``launch`` has started is ready.
+
+        Args:
+            timeout: Maximum number of seconds to wait.
+
+        Returns:
+            The number of seconds that the server took.
+
+        Raises:
+            NotReady: If the process exits, or is not ready in time. No process is left running.
+        """
+        started = time.perf_counter()
         assert self.process is not None
         while not self.is_ready():
             status = self.process.poll()
