@@ -19,6 +19,7 @@ from importlib.util import find_spec
 from typing import NamedTuple
 from urllib.request import Request, urlopen
 
+from pyetcd.launch.etcd_process import identity_flags
 from pyetcd.launch.proxies import exceptions
 from pyetcd.launch.temporary_process import start_process
 from tools import build_mypyc
@@ -46,14 +47,12 @@ def command(member: Member, members: Sequence[Member], flags: Sequence[str]) -> 
     """Return the command line that starts ``member``. ``flags`` are appended, so they override the default flags."""
     return [
         build_mypyc.server_path(),
-        f"--name={member.name}",
+        *identity_flags(member.name, {each.name: each.peer_url for each in members}),
         f"--data-dir={member.name}.etcd",
         f"--listen-client-urls={member.client_url}",
         f"--advertise-client-urls={member.client_url}",
         f"--listen-peer-urls={member.peer_url}",
-        f"--initial-advertise-peer-urls={member.peer_url}",
         "--initial-cluster-token=etcd-cluster-1",
-        f"--initial-cluster={','.join(f'{each.name}={each.peer_url}' for each in members)}",
         *QUIET,
         *flags,
     ]

@@ -32,6 +32,14 @@ def wait_until(condition: Callable[[], bool], what: str, timeout: float, interva
     return time.monotonic() - started_at
 
 
+def cpu_seconds_of(process: subprocess.Popen[bytes] | None) -> float:
+    """Return the CPU time (user plus system) of a process, or 0 if it is not running."""
+    if process is None or process.poll() is not None:
+        return 0.0
+    fields = Path(f"/proc/{process.pid}/stat").read_text().rpartition(")")[2].split()
+    return (int(fields[11]) + int(fields[12])) / TICKS
+
+
 class Process:
     """A command whose output goes to ``log``. It can be started again after it has exited.
 
@@ -55,18 +63,13 @@ class Process:
 
     def cpu_seconds(self) -> float:
         """Return the CPU time (user plus system) of this process in seconds, summed across restarts."""
-        return self.cpu_before + (self._own_cpu() if self.running else 0.0)
-
-    def _own_cpu(self) -> float:
-        assert self._process is not None
-        fields = Path(f"/proc/{self._process.pid}/stat").read_text().rpartition(")")[2].split()
-        return (int(fields[11]) + int(fields[12])) / TICKS
+        return self.cpu_before + cpu_seconds_of(self._process)
 
     def stop(self, signum: signal.Signals = signal.SIGTERM) -> None:
         """Send the signal ``signum`` and wait for the process to exit. If that takes over STOP_SECONDS, kill it."""
         if self._process is None or not self.running:
             return
-        self.cpu_before += self._own_cpu()
+        self.cpu_before += cpu_seconds_of(self._process)
         self._process.send_signal(signum)
         try:
             self._process.wait(STOP_SECONDS)

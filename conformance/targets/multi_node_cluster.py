@@ -7,11 +7,11 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 
 import grpc
 from google.protobuf.message import Message
+from pyetcd.launch.etcd_cluster import form_cluster, start_members
 from pyetcd.launch.etcd_process import EtcdProcess
 from pyetcd.launch.polling import poll
 from pyetcd.launch.program import NotReady
@@ -65,12 +65,8 @@ class ClusterSession:
 
     def __init__(self, command: str, flags: list[str], size: int) -> None:
         self._members = [EtcdProcess(command) for _ in range(size)]
-        names = [f"member-{number}" for number in range(size)]  # distinct from all names in the cases
-        initial_cluster = ",".join(
-            f"{name}={each.advertised.peer}" for name, each in zip(names, self._members, strict=True)
-        )
-        for name, member in zip(names, self._members, strict=True):
-            member.flags = (f"--name={name}", f"--initial-cluster={initial_cluster}", *ELECTION, *flags)
+        # These names are distinct from all names in the cases.
+        form_cluster({f"member-{number}": each for number, each in enumerate(self._members)}, *ELECTION, *flags)
         self._channels: dict[str, grpc.Channel] = {}
         self._passwords: list[str] = []  # the passwords that the case has set for root
         self._caught_up_member = 0  # the member that is known to have all acknowledged writes
@@ -85,8 +81,7 @@ class ClusterSession:
         self.address = self.address_of("")
 
     def _start_all(self) -> None:
-        with ThreadPoolExecutor() as pool:
-            list(pool.map(lambda member: member.start(START_SECONDS), self._members))
+        start_members(self._members, START_SECONDS)
         self._started = time.monotonic()
 
     def _map_members(self) -> IdMapping:

@@ -55,10 +55,6 @@ class ServerProcess(EtcdProcess):
         ports = {"host": self.host, "port": self.client_port, "peer": self.peer_port}
         return {**ports, "data": self.data_dir, "name": "default", "cluster": f"default={self.peer_url}"}
 
-    @property
-    def peer_url(self) -> str:
-        return f"http://{self.host}:{self.peer_port}"
-
     def data_files(self) -> set[Path]:
         """Return the files under the data path, including those with names such as ``{data}.db``."""
         paths = self.data_dir.parent.rglob("*")

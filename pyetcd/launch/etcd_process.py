@@ -19,6 +19,15 @@ UNDECIDED = {"etcdcluster": ("not_decided", "3.0.0"), "storage": ("unknown", "3.
 """The placeholder values that ``/version`` reports until a new cluster has determined its versions."""
 
 
+def identity_flags(name: str, peers: Mapping[str, str]) -> list[str]:
+    """Return the flags that determine the ID of the member ``name``. ``peers`` has each member's peer URL by name."""
+    return [
+        f"--name={name}",
+        f"--initial-advertise-peer-urls={peers[name]}",
+        f"--initial-cluster={','.join(map('='.join, peers.items()))}",
+    ]
+
+
 class Advertised(NamedTuple):
     """The URLs that a member advertises. The member ID and the cluster ID are derived from them."""
 
@@ -27,12 +36,7 @@ class Advertised(NamedTuple):
 
     def flags(self) -> list[str]:
         """Return the etcd flags that start a single-node cluster with these advertised URLs."""
-        return [
-            f"--name={NAME}",
-            f"--advertise-client-urls={self.client}",
-            f"--initial-advertise-peer-urls={self.peer}",
-            f"--initial-cluster={NAME}={self.peer}",
-        ]
+        return [*identity_flags(NAME, {NAME: self.peer}), f"--advertise-client-urls={self.client}"]
 
 
 LOCALHOST = Advertised("http://localhost:2379", "http://localhost:2380")
@@ -73,6 +77,11 @@ class SingleNodeProcess(Program):
     def url(self) -> str:
         """The client URL."""
         return f"http://{self.endpoint}"
+
+    @property
+    def peer_url(self) -> str:
+        """The URL for peers."""
+        return f"http://{self.host}:{self.peer_port}"
 
     def arguments(self) -> list[str]:
         return [

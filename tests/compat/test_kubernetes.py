@@ -11,6 +11,7 @@ import pytest
 from pyetcd.compat.kubernetes import build, report, storage_suite
 from pyetcd.compat.kubernetes.api_server_errors import ErrorLogReader, distinct_errors
 from pyetcd.compat.kubernetes.etcd_backend import EtcdBackend
+from pyetcd.compat.kubernetes.processes import ScenarioFailed
 from pyetcd.compat.result_types import Cell, NotRun, Row
 
 from tests.upstream_tools import require_tool
@@ -103,9 +104,17 @@ def test_etcd_cluster_for_the_kubernetes_suite_becomes_healthy_again_after_its_l
     try:
         store.start()
         assert len(store.urls) == members
+        cpu_seconds = store.cpu_seconds()
         store.kill_leader()
+        assert store.cpu_seconds() >= cpu_seconds
     finally:
         store.stop()
+    assert len(list(tmp_path.glob("*.log"))) == members
+
+
+def test_etcd_server_that_exits_ends_the_scenario_with_its_output(tmp_path):
+    with pytest.raises(ScenarioFailed, match="exited with 3: last words"):
+        EtcdBackend("sh -c 'echo last words; exit 3'", tmp_path).start()
 
 
 def test_kubernetes_build_reports_an_error_if_the_go_toolchain_is_not_installed(monkeypatch, tmp_path):
