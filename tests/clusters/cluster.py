@@ -5,10 +5,11 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Callable, Iterable
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any, TypeVar
 
+from pyetcd.launch.etcd_cluster import start_members
+from pyetcd.launch.etcd_process import identity_flags
 from pyetcd.launch.polling import poll
 from tests.clusters.raw_requests import get, put_all
 from tests.servers import LOW_BCRYPT_COST, UPSTREAM_ETCD, Server, command_under_test, etcdctl
@@ -68,19 +69,16 @@ class Cluster:
         """Set a member's flags, with all current members in --initial-cluster."""
         member = self.members[name]
         member.flags = (
-            f"--name={name}",
+            *identity_flags(name, {each: self.peer_url(each) for each in self.members}),
             f"--advertise-client-urls=http://{member.endpoint}",
             f"--listen-peer-urls={self.peer_url(name)}",
-            f"--initial-advertise-peer-urls={self.peer_url(name)}",
-            f"--initial-cluster={','.join(f'{each}={self.peer_url(each)}' for each in self.members)}",
             f"--initial-cluster-state={state}",
             *self.flags,
         )
 
     def __enter__(self) -> Cluster:
-        with ThreadPoolExecutor() as pool:
-            list(pool.map(Server.start, self.members.values()))
         try:
+            start_members(self.members.values())
             self.settle()
         except BaseException:
             self.__exit__()

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import grpc
 
+from pyetcd.launch.etcd_process import identity_flags
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.clusters.cluster import eventually
 from tests.servers import GO_GC_ENVIRONMENT, LOW_BCRYPT_COST, Server, command_under_test, free_ports
@@ -99,8 +100,7 @@ class AgedCluster:
         return f"http://127.0.0.1:{self.members[name].peer_port}"
 
     def identity_flags(self, name):
-        initial = ",".join(f"{each}={self.peer_url(each)}" for each in self.members)
-        return f"--name={name}", f"--initial-advertise-peer-urls={self.peer_url(name)}", f"--initial-cluster={initial}"
+        return identity_flags(name, {each: self.peer_url(each) for each in self.members})
 
     # -- requests -----------------------------------------------------------------------------------------------
 

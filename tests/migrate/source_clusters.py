@@ -5,6 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from pyetcd.launch.certificates import Authority
+from pyetcd.launch.etcd_cluster import form_cluster
 from pyetcd.launch.etcd_process import Advertised
 from pyetcd.launch.program import Program
 from tests.migrate.migration_process import upstream_server
@@ -24,18 +25,9 @@ def three_member_cluster(program: Path, folder: Path, *, election_ms: int = 5000
 
     With the default election timeout, a busy machine causes no election. Fault runs tolerate elections, and shorten it.
     """
-    members = [Server((str(program),), folder / f"m{n}") for n in range(3)]
-    peers = ",".join(f"m{n}=http://127.0.0.1:{member.peer_port}" for n, member in enumerate(members))
-    for n, member in enumerate(members):
-        member.flags = (
-            f"--name=m{n}",
-            f"--initial-cluster={peers}",
-            f"--initial-advertise-peer-urls=http://127.0.0.1:{member.peer_port}",
-            f"--advertise-client-urls=http://{member.endpoint}",
-            "--heartbeat-interval=50",
-            f"--election-timeout={election_ms}",
-        )
-    return members
+    members = {f"m{n}": Server((str(program),), folder / f"m{n}") for n in range(3)}
+    form_cluster(members, "--heartbeat-interval=50", f"--election-timeout={election_ms}")
+    return list(members.values())
 
 
 class SecuredSource:

@@ -17,6 +17,7 @@ import psutil
 import pytest
 
 from pyetcd.launch.certificates import Authority, CertKeyPair
+from pyetcd.launch.etcd_cluster import form_cluster, start_members
 from pyetcd.launch.etcd_process import EtcdProcess
 from pyetcd.launch.ports import free_port
 from pyetcd.launch.program import NotReady
@@ -278,13 +279,11 @@ def test_proxy_rejects_endpoints_that_belong_to_different_clusters(etcd: EtcdPro
 
 def test_recording_continues_on_another_member_when_the_watched_member_dies(tmp_path: Path) -> None:
     members = [EtcdProcess(str(require_tool("etcd")), tmp_path / f"member{number}") for number in range(3)]
-    cluster = ",".join(f"{each.folder.name}={each.advertised.peer}" for each in members)
+    form_cluster({each.folder.name: each for each in members}, "--unsafe-no-fsync")
     with ExitStack() as stack:
         for member in members:
-            member.flags = [f"--name={member.folder.name}", f"--initial-cluster={cluster}", "--unsafe-no-fsync"]
             stack.callback(member.close)
-            member.launch()
-        assert until(lambda: all(each.is_ready() for each in members))
+        start_members(members)
         with RecordingProxy(tmp_path, [each.url for each in members]) as proxy:
             survivor = list(proxy.routes)[1]
             Client(proxy.endpoint).put(b"before", b"1")

@@ -10,6 +10,7 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 
 from pyetcd.consensus.rafthttp.headers import MemberIdentity
+from pyetcd.launch.etcd_process import NAME, identity_flags
 from pyetcd.transport.tls.settings import TLSInfo
 from tests.clusters.raw_requests import put_all
 from tests.consensus.rafthttp.follower import Follower
@@ -33,11 +34,7 @@ class Cluster:
         self.tls: TLSInfo | None = None
         self.server = Server((str(require_tool("etcd")),), folder / "official")
         self.url = url = f"{scheme}://127.0.0.1:{self.server.peer_port}"
-        self.server.flags = (
-            f"--listen-peer-urls={url}",
-            f"--initial-advertise-peer-urls={url}",
-            f"--initial-cluster=default={url}",
-        )
+        self.server.flags = (f"--listen-peer-urls={url}", *identity_flags(NAME, {NAME: url}))
         self.follower_url = f"{scheme}://127.0.0.1:{next(free_ports)}"
 
     async def ctl(self, *arguments: str) -> dict[str, object]:

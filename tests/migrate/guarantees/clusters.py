@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import subprocess
 from collections.abc import Iterable, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from random import Random
 
+from pyetcd.launch.etcd_cluster import start_members
+from pyetcd.launch.etcd_process import identity_flags
 from pyetcd.launch.ports import free_port
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.testing import Etcd
@@ -15,7 +16,7 @@ from tests.migrate.guarantees.application import LONG_TTL, PREFIX, key_range
 from tests.migrate.guarantees.relay import Relay
 from tests.migrate.guarantees.session import PATIENCE_SECONDS, Session
 from tests.migrate.source_clusters import three_member_cluster
-from tests.servers import LOW_BCRYPT_COST, Server, command_under_test
+from tests.servers import LOW_BCRYPT_COST, command_under_test
 from tests.upstream_tools import require_tool
 
 PASSWORD = "test-password"
@@ -71,7 +72,7 @@ class InProcessCluster(Cluster):
 
     def __init__(self, folder: Path, *flags: str) -> None:
         peer = f"http://127.0.0.1:{free_port()}"
-        self._identity = ("--name=etcd", f"--initial-cluster=etcd={peer}", f"--initial-advertise-peer-urls={peer}")
+        self._identity = identity_flags("etcd", {"etcd": peer})
         self._data_dir = folder
         self._server = Etcd(folder, flags=(*self._identity, f"--listen-peer-urls={peer}", LOW_BCRYPT_COST, *flags))
         super().__init__([self._server.endpoint])
@@ -109,8 +110,7 @@ class UpstreamCluster(Cluster):
         for member in self.members if snapshot else ():
             identity = (flag for flag in member.flags if flag.startswith(("--name", "--initial")))
             _restore([str(require_tool("etcdutl"))], snapshot, member.data_dir, identity)
-        with ThreadPoolExecutor() as pool:
-            list(pool.map(Server.start, self.members))
+        start_members(self.members)
 
     def close(self) -> None:
         super().close()

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 
+from pyetcd.launch.etcd_cluster import start_members
 from tests.migrate.migration_process import Mirror
 from tests.migrate.source_clusters import three_member_cluster
 from tests.migrate.workload import Client, Watcher, Writer, until
@@ -18,8 +18,7 @@ from tests.upstream_tools import require_tool
 @pytest.fixture(params=["etcd-3.5"])
 def members(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[list[Server]]:
     made = three_member_cluster(require_tool(request.param), tmp_path)
-    with ThreadPoolExecutor() as together:  # a member becomes ready only when it has a quorum
-        list(together.map(Server.start, made))
+    start_members(made)
     yield made
     for member in made:
         member.kill()

@@ -10,11 +10,11 @@ import subprocess
 import time
 import urllib.request
 from collections.abc import Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 
+from pyetcd.launch.etcd_cluster import start_members
 from pyetcd.operations.logs.logger import Logger
 from pyetcd.server.datadir.etcd_directory import UnusableDirectory
 from pyetcd.server.datadir.import_etcd import open_directory
@@ -341,8 +341,7 @@ def test_force_new_cluster_flag_gives_the_same_result_as_in_etcd(tmp_path: Path,
         mine = (f"--name=m{n}", f"--initial-advertise-peer-urls={urls[n]}", f"--initial-cluster={cluster}")
         server.flags = mine
     stopped += three
-    with ThreadPoolExecutor() as pool:
-        list(pool.map(Server.start, three))
+    start_members(three)
     while not all(map(has_version, three)):  # the version is set by a Raft entry after the members have connected
         time.sleep(0.05)
     for number in range(20):
