@@ -6,14 +6,16 @@ peer port. The proxy records both directions of every connection.
 
 from __future__ import annotations
 
-import asyncio
 import gzip
 import tempfile
+from collections import defaultdict
 from collections.abc import Iterator
-from contextlib import suppress
 from pathlib import Path
+from socket import socket
 
-from tests.servers import Server, etcdctl, free_ports
+from pyetcd.launch.etcd_process import identity_flags
+from tests.migrate.proxy import Proxy
+from tests.servers import Server, etcdctl
 from tests.upstream_tools import require_tool
 
 TESTDATA = Path(__file__).parent / "testdata"
@@ -21,49 +23,34 @@ STREAMS = (b"GET /raft/stream/message/", b"GET /raft/stream/msgapp/")
 SINGLE = (b"POST /raft HTTP", b"POST /raft/snapshot")
 
 
-class Recorder:
+class Recorder(Proxy):
     """A proxy in front of one peer port."""
 
-    def __init__(self, target: int) -> None:
-        self.port = next(free_ports)
-        self.target = target
-        self.connections: list[tuple[bytearray, bytearray]] = []
+    def __init__(self, server: Server) -> None:
+        self._sent: defaultdict[tuple[socket, socket], bytearray] = defaultdict(bytearray)
+        super().__init__(f"127.0.0.1:{server.peer_port}")
+        self.url = f"http://{self.endpoint}"
 
-    async def start(self) -> None:
-        await asyncio.start_server(self._serve, "127.0.0.1", self.port)
+    @property
+    def connections(self) -> list[tuple[bytearray, bytearray]]:
+        """The bytes that each end of each connection has sent and received."""
+        return [(data, self._sent[target, source]) for (source, target), data in list(self._sent.items())]
 
-    async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        asked, answered = bytearray(), bytearray()
-        self.connections.append((asked, answered))
-        try:
-            back_reader, back_writer = await asyncio.open_connection("127.0.0.1", self.target)
-        except OSError:
-            writer.close()
-            return
-        await asyncio.gather(_copy(reader, back_writer, asked), _copy(back_reader, writer, answered))
-
-
-async def _copy(source: asyncio.StreamReader, sink: asyncio.StreamWriter, kept: bytearray) -> None:
-    with suppress(ConnectionError):
-        while data := await source.read(1 << 16):
-            kept += data
-            sink.write(data)
-            await sink.drain()
-    sink.close()
+    def _receive(self, source: socket, target: socket) -> bytes:
+        data = super()._receive(source, target)
+        self._sent[source, target].extend(data)
+        return data
 
 
 def members(folder: Path) -> tuple[list[Server], list[Recorder]]:
     """Return three members and their recording proxies. The third member joins later."""
     servers = [Server((str(require_tool("etcd")),), folder / name) for name in "abc"]
-    recorders = [Recorder(server.peer_port) for server in servers]
-    urls = [f"http://127.0.0.1:{recorder.port}" for recorder in recorders]
-    for at, (name, server) in enumerate(zip("abc", servers, strict=True)):
-        known = ",".join(f"{n}={url}" for n, url in zip("abc"[: max(2, at + 1)], urls, strict=False))
+    recorders = list(map(Recorder, servers))
+    for name, server in zip("abc", servers, strict=True):
+        known = {each: recorders[at].url for at, each in enumerate("abc" if name == "c" else "ab")}
         server.flags = (
-            f"--name={name}",
-            f"--initial-advertise-peer-urls={urls[at]}",
+            *identity_flags(name, known),
             f"--advertise-client-urls=http://{server.endpoint}",
-            f"--initial-cluster={known}",
             f"--initial-cluster-state={'existing' if name == 'c' else 'new'}",
             "--snapshot-count=20",
             "--snapshot-catchup-entries=5",
@@ -102,20 +89,18 @@ def select_recordings(recorders: list[Recorder]) -> Iterator[tuple[str, bytes]]:
         yield "snapshot.request" if b"snapshot" in start else "pipeline.request", min(found, key=len)
 
 
-async def main() -> None:
+def main() -> None:
     with tempfile.TemporaryDirectory() as folder:
         servers, recorders = members(Path(folder))
-        for recorder in recorders:
-            await recorder.start()
         try:
-            await asyncio.to_thread(run_scenario, servers, f"http://127.0.0.1:{recorders[2].port}")
+            run_scenario(servers, recorders[2].url)
         finally:
             for server in servers:
-                await asyncio.to_thread(server.stop)
+                server.stop()
         for name, data in select_recordings(recorders):
             (TESTDATA / f"{name}.gz").write_bytes(gzip.compress(data, mtime=0))
             print(name, len(data))
 
 
 if __name__ == "__main__":
-    asyncio.run(main())
+    main()
