@@ -5,43 +5,43 @@ The client sends JSON over HTTPS, and uses one connection per thread. It returns
 
 from __future__ import annotations
 
-import http.client
 import json
-import ssl
 import threading
 from collections.abc import Iterator
+from contextlib import closing, suppress
+from http.client import HTTPException
 from typing import Any
 from urllib.parse import urlencode
+
+from pyetcd.launch.kube_apiserver import KubeAPIServer
+from pyetcd.launch.kube_connection import AdminConnection
 
 Json = dict[str, Any]
 TIMEOUT_SECONDS = 60.0
 NO_RESPONSE = 0
 MERGE_PATCH = "application/merge-patch+json"
 APPLY_PATCH = "application/apply-patch+yaml"
+_HEADERS = {"Accept": "application/json"}
 
 
 class Api:
-    """An HTTPS client for the Kubernetes API server, authenticated as an administrator.
+    """A client that acts as the administrator of ``server``. It repeats no request, so that every failure is seen."""
 
-    ``token`` is a bearer token with all permissions. ``ca_file`` is the path of the certificate to trust.
-    """
-
-    def __init__(self, port: int, token: str, ca_file: str) -> None:
-        self.port, self.token = port, token
-        self._context = ssl.create_default_context(cafile=ca_file)
+    def __init__(self, server: KubeAPIServer) -> None:
+        self._server = server
         self._local = threading.local()
 
     def call(
         self, method: str, path: str, body: Json | None = None, content_type: str = "application/json", /, **query: str
     ) -> tuple[int, Json]:
         """Return the HTTP status and the decoded body, or ``NO_RESPONSE`` and ``{}`` if the connection failed."""
+        headers = _HEADERS if body is None else _HEADERS | {"Content-Type": content_type}
+        encoded = None if body is None else json.dumps(body).encode()
         try:
-            response = self._send(self._connection(), method, _target(path, query), body, content_type)
-            text = response.read()
-        except (OSError, http.client.HTTPException):
-            self.disconnect()
+            status, text = self._connection().exchange(method, _target(path, query), headers, encoded)
+        except (OSError, HTTPException):
             return NO_RESPONSE, {}
-        return response.status, _decoded(text)
+        return status, _decoded(text)
 
     def get(self, path: str, **query: str) -> Json:
         """Send a GET request, and return the body of the response.
@@ -62,39 +62,19 @@ class Api:
     def watch(self, path: str, seconds: int, **query: str) -> Iterator[Json]:
         """Yield events until the server ends the watch after ``seconds``, or until the connection fails."""
         query = {"watch": "true", "timeoutSeconds": str(seconds), "allowWatchBookmarks": "true", **query}
-        connection = self._dial(seconds + 30.0)
-        try:
-            response = self._send(connection, "GET", _target(path, query), None, "")
-            for line in response:
-                yield json.loads(line)
-        except (OSError, http.client.HTTPException):
-            return
-        finally:
-            connection.close()
+        with closing(self._server._connect(seconds + 30.0)) as connection, suppress(OSError, HTTPException):
+            yield from map(json.loads, connection.open("GET", _target(path, query), _HEADERS))
 
     def disconnect(self) -> None:
         """Close the calling thread's connection, so that its next request reconnects."""
         if connection := getattr(self._local, "connection", None):
             connection.close()
-            self._local.connection = None
 
-    def _connection(self) -> http.client.HTTPSConnection:
-        connection: http.client.HTTPSConnection | None = getattr(self._local, "connection", None)
+    def _connection(self) -> AdminConnection:
+        connection: AdminConnection | None = getattr(self._local, "connection", None)
         if connection is None:
-            connection = self._local.connection = self._dial(TIMEOUT_SECONDS)
+            connection = self._local.connection = self._server._connect(TIMEOUT_SECONDS)
         return connection
-
-    def _dial(self, timeout: float) -> http.client.HTTPSConnection:
-        return http.client.HTTPSConnection("127.0.0.1", self.port, timeout=timeout, context=self._context)
-
-    def _send(
-        self, connection: http.client.HTTPSConnection, method: str, target: str, body: Json | None, content_type: str
-    ) -> http.client.HTTPResponse:
-        headers = {"Authorization": f"Bearer {self.token}", "Accept": "application/json"}
-        if body is not None:
-            headers["Content-Type"] = content_type
-        connection.request(method, target, json.dumps(body) if body is not None else None, headers)
-        return connection.getresponse()
 
 
 class RequestRejected(RuntimeError):

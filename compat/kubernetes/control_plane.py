@@ -33,7 +33,7 @@ class ControlPlane:
         self._access = KubeAPIServer(store_url, [str(programs / "kube-apiserver")], folder, SERVER_FLAGS)
         self.server = Process(self._access.arguments(), folder / "apiserver.log")
         self.manager = Process(self._manager_command(), folder / "manager.log")
-        self.api: Api
+        self.api = Api(self._access)
 
     def start(self) -> float:
         """Start the Kubernetes API server, and return how many seconds it took to become ready (``/readyz``).
@@ -42,9 +42,7 @@ class ControlPlane:
         ScenarioFailed if either wait exceeds START_SECONDS.
         """
         self.server.start()
-        certificate = self._access.certificate
-        wait_until(certificate.exists, "the API server has written its certificate", START_SECONDS)
-        self.api = Api(self._access.port, self._access.token, str(certificate))
+        wait_until(self._access.certificate.exists, "the API server has written its certificate", START_SECONDS)
         return wait_until(self.ready, "the API server is ready", START_SECONDS)
 
     def restart(self) -> float:

@@ -10,9 +10,10 @@ import ssl
 from base64 import b64encode
 from collections.abc import Sequence
 from contextlib import closing
-from http.client import HTTPException, HTTPSConnection
+from http.client import HTTPException
 from pathlib import Path
 
+from pyetcd.launch.kube_connection import AdminConnection
 from pyetcd.launch.ports import free_port
 from pyetcd.launch.program import NotReady, Program
 from pyetcd.launch.tools import find_tool
@@ -190,12 +191,10 @@ class KubeAPIServer(Program):
             HTTPException: If the response is not valid HTTP.
         """
         with closing(self._connect(timeout)) as connection:
-            connection.request("GET", path, headers={"Authorization": f"Bearer {self.token}"})
-            response = connection.getresponse()
-            return response.status, response.read()
+            return connection.exchange("GET", path, {})
 
-    def _connect(self, timeout: float) -> HTTPSConnection:
-        return HTTPSConnection("127.0.0.1", self.port, timeout=timeout, context=self._client_context())
+    def _connect(self, timeout: float) -> AdminConnection:
+        return AdminConnection(self.port, self.token, self._client_context(), timeout)
 
     def _client_context(self) -> ssl.SSLContext:
         context = ssl.create_default_context(cafile=self.certificate)

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import json
+import socket
 import ssl
 import sys
 import urllib.error
 import urllib.request
 from base64 import b64decode
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -58,3 +60,15 @@ def test_own_certificate_without_key_identifiers_is_trusted(includes_ca, tmp_pat
     flags = [f"--tls-cert-file={chain}", f"--tls-private-key-file={key}"]
     with KubeAPIServer("http://127.0.0.1:2379", STAND_IN, flags=flags) as kubernetes:
         assert kubernetes.get("/readyz")[0] == 200
+
+
+def test_connection_recovers_after_a_failed_request():
+    with KubeAPIServer("unused", STAND_IN) as kubernetes, closing(kubernetes._connect(PATIENCE)) as connection:
+        connection.connect()
+        connection.sock.shutdown(socket.SHUT_RDWR)
+        with pytest.raises(OSError):
+            connection.exchange("GET", "/readyz", {})
+        assert connection.exchange("GET", "/readyz", {}) == (200, b"unused")
+        connection.connect()
+        connection.sock.shutdown(socket.SHUT_RDWR)
+        assert connection.exchange_with_retry("GET", "/readyz", {}, None) == (200, b"unused")

@@ -7,7 +7,6 @@ import threading
 import time
 from collections.abc import Callable
 from difflib import get_close_matches
-from http.client import HTTPException
 from typing import Any, NamedTuple
 
 from pyetcd.launch.kube_apiserver import AGGREGATED_DISCOVERY, KubeAPIServer
@@ -58,7 +57,6 @@ class APIClient:
     """Sends requests as the administrator over one connection. ``has_key`` tells whether an etcd key exists."""
 
     def __init__(self, server: KubeAPIServer, has_key: Callable[[bytes], bool]) -> None:
-        self._token = server.token
         self._has_key = has_key
         self._has_caches = "--watch-cache=false" not in server.flags
         self._lock = threading.Lock()  # An operator's handlers may inject faults from their own threads.
@@ -72,25 +70,14 @@ class APIClient:
 
         The media type "json" creates the object, and the others are kinds of patches.
         """
-        headers = {"Authorization": f"Bearer {self._token}", "Accept": accept} | {
-            name.decode(): value.decode() for name, value in [CANNOT_CONFLICT]
-        }
+        name, value = CANNOT_CONFLICT
+        headers = {"Accept": accept, name.decode(): value.decode()}
         method = "GET" if applied is None else "POST" if media_type == "json" else "PATCH"
         if applied is not None:
             headers["Content-Type"] = f"application/{media_type}"
         body = None if applied is None else json.dumps(applied, ensure_ascii=False, default=bytes.decode).encode()
-
-        def attempt() -> tuple[int, bytes]:
-            self._connection.request(method, path, body, headers)
-            response = self._connection.getresponse()
-            return response.status, response.read()
-
         with self._lock:
-            try:
-                return attempt()
-            except (OSError, HTTPException):  # The server closes idle connections. The requests are safe to repeat.
-                self.close()
-                return attempt()
+            return self._connection.exchange_with_retry(method, path, headers, body)
 
     def resources(self) -> list[Resource]:
         """Return the stored resources, with the preferred group and version first."""

@@ -72,7 +72,7 @@ class BusyControlPlane:
         apis = []
         for n, url in enumerate(urls):
             server = cleanup.enter_context(KubeAPIServer(url, program, shell.folder / f"kubernetes{n}", flags))
-            apis.append(Api(server.port, server.token, str(server.certificate)))
+            apis.append(Api(server))
             cleanup.callback(apis[-1].disconnect)
         self.api = api = apis[0]
         self.tolerated = []

@@ -64,7 +64,7 @@ def test_api_server_lists_and_watches_correctly_after_a_rollback_out_of_lockstep
         mirror = stack.enter_context(Mirror([source.endpoint], tmp_path / "mirror", "--forward-writes", PROGRESS))
         address = stack.enter_context(closing(Proxy(mirror.endpoint)))
         server = stack.enter_context(KubeAPIServer(f"http://{address.endpoint}", program, tmp_path / "kubernetes"))
-        api = Api(server.port, server.token, str(server.certificate))
+        api = Api(server)
         stack.callback(api.disconnect)
         create(api, "before-cutover")
         run_subcommand("verify", mirror.data_dir)

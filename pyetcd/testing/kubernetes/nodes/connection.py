@@ -15,6 +15,7 @@ from pyetcd.testing.kubernetes.proxy.request import FROM_MANAGER
 
 RETRY_SECONDS = 0.2
 _ONLY_METADATA = "application/json;as=PartialObjectMetadata{};g=meta.k8s.io;v=v1"
+_HEADERS = {"User-Agent": "kubelet", FROM_MANAGER[0].decode(): FROM_MANAGER[1].decode()}
 
 
 class RequestFailed(OSError):
@@ -27,16 +28,11 @@ def path_of(plural: str, found: Json) -> str:
     return f"/api/v1{scope}/{plural}/{metadata['name']}"
 
 
-def _headers(server: KubeAPIServer) -> dict[str, str]:
-    name, value = FROM_MANAGER
-    return {"Authorization": f"Bearer {server.token}", "User-Agent": "kubelet", name.decode(): value.decode()}
-
-
 class Connection:
     """One connection, for one thread at a time."""
 
     def __init__(self, server: KubeAPIServer) -> None:
-        self._headers, self._connection = _headers(server), server._connect(WAIT_SECONDS)
+        self._connection = server._connect(WAIT_SECONDS)
         self.close = self._connection.close
 
     def send(self, method: str, path: str, body: Json | None = None) -> Any:
@@ -44,27 +40,18 @@ class Connection:
 
         A PATCH is a JSON merge patch. Raises RequestFailed.
         """
+        media_type = "application/merge-patch+json" if method == "PATCH" else "application/json"
+        headers = _HEADERS | {"Content-Type": media_type}
+        encoded = None if body is None else json.dumps(body).encode()
         try:
-            try:
-                status, content = self._exchange(method, path, body)
-            except (OSError, HTTPException):  # The server closes idle connections.
-                self.close()
-                status, content = self._exchange(method, path, body)
+            status, content = self._connection.exchange_with_retry(method, path, headers, encoded)
         except (OSError, HTTPException) as error:
-            self.close()
             raise RequestFailed(f"the simulated nodes cannot reach the API server: {error}") from error
         if status in (404, 409):
             return None
         if status >= 300:
             raise RequestFailed(f"{method} {path} failed with status {status}: {content.decode(errors='replace')}")
         return json.loads(content)
-
-    def _exchange(self, method: str, path: str, body: Json | None) -> tuple[int, bytes]:
-        media_type = "application/merge-patch+json" if method == "PATCH" else "application/json"
-        content = None if body is None else json.dumps(body).encode()
-        self._connection.request(method, path, content, self._headers | {"Content-Type": media_type})
-        response = self._connection.getresponse()
-        return response.status, response.read()
 
 
 class Watch:
@@ -98,19 +85,16 @@ class Watch:
             self._is_closed.wait(RETRY_SECONDS)
 
     def _follow(self) -> None:
-        headers = _headers(self._server)
         with closing(self._server._connect(WAIT_SECONDS)) as connection:
             connection.connect()
             self._socket = connection.sock
-            connection.request("GET", self._path, headers=headers | {"Accept": self._accept.format("List")})
-            with connection.getresponse() as response:
+            with connection.open("GET", self._path, _HEADERS | {"Accept": self._accept.format("List")}) as response:
                 if response.status != 200:
                     return
                 self._deliver("LIST", listed := json.load(response))
             connection.sock.settimeout(None)
             target = f"{self._path}?watch=true&resourceVersion={listed['metadata']['resourceVersion']}"
-            connection.request("GET", target, headers=headers | {"Accept": self._accept.format("")})
-            with connection.getresponse() as response:
+            with connection.open("GET", target, _HEADERS | {"Accept": self._accept.format("")}) as response:
                 for event in map(json.loads, response):
                     if event.get("type") not in ("ADDED", "MODIFIED", "DELETED"):
                         return
