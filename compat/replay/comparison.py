@@ -42,11 +42,7 @@ def extended_ttl(ttl: int) -> int:
 
 
 def recorded_status(call: UnaryCall) -> Status:
-    return status_of(call.code, call.error)
-
-
-def status_of(code: int, text: str) -> Status:
-    return to_status(CallEnded(CODES.get(code, grpc.StatusCode.UNKNOWN), text)) if code else OK
+    return to_status(CallEnded(CODES.get(call.code, grpc.StatusCode.UNKNOWN), call.error)) if call.code else OK
 
 
 def clear_new_fields(name: str, recorded: Any, actual: Any, recorded_version: str) -> list[str]:

@@ -19,8 +19,8 @@ from .plan.planner import Plan
 from .plan.steps import CloseStream, CreateWatcher, EndWatcher, Progress, Undecided, WatchAction
 from .plan.watch_ordering import ALL_WATCHERS
 from .replay_state import AUTH_UNKNOWN, ReplayState
+from .server_under_test.calls import ReplayedCall
 from .server_under_test.connection import Candidate, user_of
-from .server_under_test.http2_client import Call
 from .server_under_test.own_storage import Translation
 from .verdict_counts import Results, Verdict
 from .watch_comparison import WatchComparison
@@ -46,7 +46,7 @@ class _Watcher:
 
 @dataclass(slots=True)
 class _Stream:
-    call: Call
+    call: ReplayedCall
     token: str
     origin: Origin
     has_identity: bool  # whether the stream was opened as its recorded user

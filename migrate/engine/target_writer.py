@@ -12,7 +12,7 @@ from contextlib import suppress
 from typing import Any, TypeVar
 
 import grpc
-from pyetcd.grpc_client.pipelined_calls import CallRefused
+from pyetcd.grpc_client.response_parser import CallRefused
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.client import RETRYABLE_CODES, TXN, ClusterClient, error_message, is_overloaded
 from pyetcd.remote_cluster.cluster_fingerprint import MAX_CHANGES

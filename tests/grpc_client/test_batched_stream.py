@@ -16,7 +16,7 @@ from pyetcd.grpc_client import batched_stream
 from pyetcd.grpc_client.batched_stream import BatchedStream
 from pyetcd.grpc_client.endpoints import Endpoint, parse_endpoints
 from pyetcd.grpc_client.https import https_context
-from pyetcd.grpc_client.response_parser import CallEnded, ResponseParser
+from pyetcd.grpc_client.response_parser import Call, CallEnded, ResponseParser
 from pyetcd.launch.certificates import Authority
 from pyetcd.transport.http2.frames import (
     CONTINUATION,
@@ -123,7 +123,8 @@ BEGIN = settings_frame({})
 
 @pytest.mark.parametrize("step", [1, 7, 1000])
 def test_split_and_padded_frames_are_parsed(step: int) -> None:
-    answers = ResponseParser()
+    parser = ResponseParser()
+    call = parser.calls[1] = Call()
     data = b"".join(
         (
             *(BEGIN, ping_frame(b"12345678")),
@@ -132,9 +133,10 @@ def test_split_and_padded_frames_are_parsed(step: int) -> None:
             *(frame(DATA, 0, 1, MESSAGE[:4]), frame(DATA, PADDED, 1, b"\x02" + MESSAGE[4:] + MESSAGE + b"\0\0")),
         )
     )
-    messages = [each for at in range(0, len(data), step) for each in answers.feed(data[at : at + step])]
-    assert messages == [b"abc", b"abc"] and answers.final_status is None
-    assert ping_frame(b"12345678", ack=True) in answers.replies
+    for at in range(0, len(data), step):
+        parser.feed(data[at : at + step])
+    assert list(call.messages) == [b"abc", b"abc"] and call.status is None
+    assert ping_frame(b"12345678", ack=True) in parser.output
 
 
 @pytest.mark.parametrize(
@@ -152,6 +154,9 @@ def test_split_and_padded_frames_are_parsed(step: int) -> None:
 def test_invalid_or_aborted_http2_response_fails_the_call_with_a_message_that_names_the_cause(
     data: bytes, said: str
 ) -> None:
-    answers = ResponseParser()
-    answers.feed(data)
-    assert answers.final_status is not None and said in answers.final_status.details()
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        call = BatchedStream(Endpoint(f"127.0.0.1:{listener.getsockname()[1]}", False), "/test/Speak", b"x", pause=0)
+        with listener.accept()[0] as server, pytest.raises(CallEnded, match=said):
+            server.sendall(data)
+            server.shutdown(socket.SHUT_WR)
+            list(call)

@@ -1,18 +1,18 @@
-"""The three HTTP/2 clients pass one table of responses. grpcio runs the table too, as the reference."""
+"""The three users of the HTTP/2 connection pass one table of responses. grpcio runs the table too, as the reference."""
 
 import socket
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, suppress
+from contextlib import closing, contextmanager, suppress
 
 import grpc
 import pytest
 from hpack import Encoder
-from pyetcd.compat.replay.server_under_test.http2_client import Connection
+from pyetcd.compat.replay.server_under_test.calls import ReplayConnection
 
 from pyetcd.grpc_client.batched_stream import BatchedStream
 from pyetcd.grpc_client.endpoints import Endpoint
 from pyetcd.grpc_client.pipelined_calls import CallAbandoned, PipelinedCalls
-from pyetcd.grpc_client.response_parser import CallEnded
+from pyetcd.grpc_client.response_parser import CallEnded, CallRefused
 from pyetcd.transport.http2 import frames
 
 PATH = "/test/Call"
@@ -85,17 +85,56 @@ def pipelined_calls(address):
 
 
 def replay(address):
-    with closing(Connection(address)) as connection:
-        call = connection.open(PATH, "")
+    with closing(ReplayConnection(address)) as connection:
+        call = connection.start(PATH, "")
         call.send(b"x", is_last=True)
         list(iter(lambda: call.next(TIMEOUT), None))
         return call.status.code
 
 
+@contextmanager
+def responding(response):
+    with socket.create_server(("127.0.0.1", 0)) as listener, ThreadPoolExecutor(1) as pool:
+        server = pool.submit(respond, listener, response)
+        yield f"127.0.0.1:{listener.getsockname()[1]}"
+        server.result()
+
+
 @pytest.mark.parametrize("client", [grpcio, batched_stream, pipelined_calls, replay])
 @pytest.mark.parametrize(("response", "codes"), RESPONSES.values(), ids=RESPONSES)
 def test_response_ends_the_call_with_the_expected_code(client, response, codes):
-    with socket.create_server(("127.0.0.1", 0)) as listener, ThreadPoolExecutor(1) as pool:
-        server = pool.submit(respond, listener, response)
-        assert client(f"127.0.0.1:{listener.getsockname()[1]}").title() in codes
-        server.result()
+    with responding(response) as address:
+        assert client(address).title() in codes
+
+
+@pytest.mark.parametrize(
+    ("response", "codes"),
+    [
+        (headers({":status": "404"}), ["Unavailable", "Unavailable", "Internal"]),
+        (RESPONSES["reset stream"][0], ["Unavailable", "Unavailable", "Internal"]),
+        (headers(GRPC | {"grpc-status": "10"}, end=False), ["Aborted", "Aborted", "Internal"]),
+        (frames.frame(frames.HEADERS, frames.END_HEADERS, 1, b"\xff" * 3), ["Internal", "Unavailable", "Unavailable"]),
+    ],
+    ids=["HTTP 404", "reset stream", "error before the end of the stream", "invalid header block"],
+)
+def test_protocol_error_gets_the_code_that_each_caller_needs(response, codes):
+    for client, code in zip((batched_stream, pipelined_calls, replay), codes, strict=True):
+        with responding(response) as address:
+            assert client(address).title() == code
+
+
+@pytest.mark.parametrize(
+    ("response", "is_refused"),
+    [
+        (RESPONSES["refused stream"][0], True),
+        (RESPONSES["GOAWAY below the stream"][0], True),
+        (RESPONSES["reset stream"][0], False),
+        (RESPONSES["HTTP 503"][0], False),
+        (BEGIN + frames.frame(frames.DATA, 0, 1, frames.PREFIX.pack(0, 2) + b"x") + OK, False),
+    ],
+    ids=["refused stream", "GOAWAY", "reset stream", "HTTP 503", "success with a truncated message"],
+)
+def test_failed_write_counts_as_refused_only_if_the_server_says_so(response, is_refused):
+    with responding(response) as address, closing(PipelinedCalls(Endpoint(address, False), PATH, (), None)) as calls:
+        error = calls.start(b"x", TIMEOUT).exception()
+    assert (error.code(), isinstance(error, CallRefused)) == (grpc.StatusCode.UNAVAILABLE, is_refused)

@@ -15,7 +15,7 @@ from ...traffic_analysis.decoded_call import decode_response
 from ..comparison import EXTRA_TTL, OK, display_text
 from ..infer_cluster_state import NO_SPACE, STALE_TOKEN
 from ..replay_state import ReplayStopped
-from .http2_client import Call, Connection
+from .calls import ReplayConnection, ReplayedCall
 from .own_storage import MAX_INITIAL_REVISION, Translation
 from .process import CandidateProcess
 
@@ -50,7 +50,7 @@ class Candidate:
         self.password = process.password
         self._process = process
         self.changed_passwords: dict[str, str] = {}
-        self._connections: list[Connection] = []
+        self._connections: list[ReplayConnection] = []
         self._tokens: dict[str, str] = {}
 
     def close(self) -> None:
@@ -60,8 +60,7 @@ class Candidate:
     def receive_pending(self) -> None:
         """Pass the responses that have already arrived to their calls."""
         for connection in self._connections:
-            while connection.receive(0):
-                pass
+            connection.receive_pending()
 
     def password_of(self, user: str) -> str:
         return self.changed_passwords.get(user, self.password)
@@ -129,7 +128,7 @@ class Candidate:
             )
         return int(outcome.response.header.revision)
 
-    def open_watch(self, user: str) -> tuple[Call, str]:
+    def open_watch(self, user: str) -> tuple[ReplayedCall, str]:
         """Open a watch stream as ``user``, and return the stream with its auth token."""
         token = self._token(user)
         return self._open("Watch.Watch", token), token
@@ -165,16 +164,16 @@ class Candidate:
             self._tokens[user] = "" if response is None else response.token
         return self._tokens[user]
 
-    def _open(self, name: str, token: str) -> Call:
+    def _open(self, name: str, token: str) -> ReplayedCall:
         for connection in self._connections:
-            if connection.accepts_calls:
-                return connection.open(RPCS[name].path, token)
+            if connection.has_free_stream() and not connection.is_ending:
+                return connection.start(RPCS[name].path, token)
         try:  # A server can limit the number of streams on one connection.
-            self._connections.append(Connection(self._process.address))
+            self._connections.append(ReplayConnection(self._process.address))
         except OSError as error:
             self.check_running(1.0)
             raise ReplayStopped(f"the server under test did not accept a connection: {error}") from None
-        return self._connections[-1].open(RPCS[name].path, token)
+        return self._connections[-1].start(RPCS[name].path, token)
 
     def _send(self, name: str, request: bytes, token: str) -> Outcome:
         call = self._open(name, token)

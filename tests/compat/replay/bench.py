@@ -7,7 +7,7 @@ from contextlib import closing
 from pathlib import Path
 
 from pyetcd.compat.replay.command import replay
-from pyetcd.compat.replay.server_under_test.http2_client import Connection
+from pyetcd.compat.replay.server_under_test.calls import ReplayConnection
 from pyetcd.compat.traffic_analysis.open_recording import scratch_database
 
 from pyetcd.launch.etcd_process import PYETCD
@@ -23,14 +23,14 @@ def record(folder, puts, watches):
     with (
         Server(UPSTREAM_ETCD, folder / "source", ["--unsafe-no-fsync"]) as source,
         RecordingProxy(folder, [source.endpoint]) as proxy,
-        closing(Connection(proxy.endpoint)) as connection,
+        closing(ReplayConnection(proxy.endpoint)) as connection,
     ):
         for number in range(watches):
-            call = connection.open("/etcdserverpb.Watch/Watch", "")
+            call = connection.start("/etcdserverpb.Watch/Watch", "")
             call.send(rpc.WatchRequest(create_request={"key": b"idle/%d" % number}).SerializeToString())
             assert call.next(60)
         for start in range(0, puts, BATCH):
-            calls = [connection.open("/etcdserverpb.KV/Put", "") for _ in range(min(BATCH, puts - start))]
+            calls = [connection.start("/etcdserverpb.KV/Put", "") for _ in range(min(BATCH, puts - start))]
             for number, call in enumerate(calls, start):
                 call.send(rpc.PutRequest(key=b"%d" % number, value=bytes(256)).SerializeToString(), is_last=True)
             assert all(call.next(60) and not call.next(60) for call in calls)

@@ -7,7 +7,7 @@ import pytest
 from pyetcd.compat.replay.command import _check_coverage
 from pyetcd.compat.replay.comparison import OK, clear_new_fields
 from pyetcd.compat.replay.plan.planner import Plan
-from pyetcd.compat.replay.server_under_test.http2_client import Connection
+from pyetcd.compat.replay.server_under_test.calls import ReplayConnection
 from pyetcd.compat.replay.verdict_counts import Results
 from pyetcd.compat.traffic_analysis.open_recording import scratch_database
 
@@ -56,14 +56,14 @@ def test_field_is_ignored_only_if_the_recorded_version_lacked_it(version, record
 
 
 def test_client_serves_a_thousand_watch_streams_without_threads(tmp_path):
-    with Server(UPSTREAM_ETCD, tmp_path) as etcd, closing(Connection(etcd.endpoint)) as connection:
+    with Server(UPSTREAM_ETCD, tmp_path) as etcd, closing(ReplayConnection(etcd.endpoint)) as connection:
         threads = threading.active_count()
-        watches = [connection.open("/etcdserverpb.Watch/Watch", "") for _ in range(1000)]
+        watches = [connection.start("/etcdserverpb.Watch/Watch", "") for _ in range(1000)]
         for each in watches:
             each.send(rpc.WatchRequest(create_request={"key": b"k"}).SerializeToString())
         assert all(each.next(60) for each in watches)
         for key, size in ((b"large", 1 << 20), (b"k", 1)):
-            put = connection.open("/etcdserverpb.KV/Put", "")
+            put = connection.start("/etcdserverpb.KV/Put", "")
             put.send(rpc.PutRequest(key=key, value=bytes(size)).SerializeToString(), is_last=True)
             assert put.next(60) and put.next(60) is None and put.status == OK
         assert all(rpc.WatchResponse.FromString(each.next(60)).events for each in watches)
