@@ -39,12 +39,13 @@ def is_served_locally(step: Step) -> bool:
     """Return whether a member might respond to the step's request from its local state, without asking the leader.
 
     The result is False only for requests that are known to be linearizable. These are ranges, puts, deletes and
-    non-empty transactions, provided that they do not use the ``serializable`` option.
+    non-empty transactions, provided that they do not use the ``serializable`` option. They must not have a token
+    either, because a member checks it against its own state, in which authentication may still be disabled.
     """
     is_empty = step.method == "KV.Txn" and "request_" not in step.request
     # A request that is given as raw bytes is not decoded here, so it might be serializable.
     may_be_serializable = "serializable" in step.request or step.request.startswith("raw")
-    return step.method not in LINEARIZABLE_METHODS or may_be_serializable or is_empty
+    return step.method not in LINEARIZABLE_METHODS or may_be_serializable or is_empty or "token" in step.options
 
 
 class ClusterSession:

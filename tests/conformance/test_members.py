@@ -35,6 +35,7 @@ def duel_against_etcd(*arguments: str) -> int:
         ('KV.Range key: "k" serializable: true', True),
         ("KV.Range raw 0a016b3801", True),
         ("Lease.LeaseLeases", True),
+        ('KV.Put [token=$R] key: "k"', True),
         ('KV.Txn success { request_range { key: "k" } }', False),
         ('KV.Range key: "k"', False),
     ],
