@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import re
 import threading
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from http.client import HTTPConnection
 from random import Random
 
 import pytest
@@ -156,8 +159,18 @@ def test_user_who_may_not_read_the_keys_of_python_etcd3_acquires_a_lock(kind, tm
         with Client(server.endpoint, user="app", password="word") as client:
             with client.lock("jobs") as lock:
                 assert lock.locked()
+            before = committed_proposals(server)
+            with client.lock("jobs") as lock:
+                assert lock.locked()
+            assert committed_proposals(server) == before + 3  # The grant, the key and the revocation: none is denied.
             with pytest.raises(PermissionDenied):
                 client.acquire("other")
+
+
+def committed_proposals(server: EtcdProcess) -> float:
+    with closing(HTTPConnection(server.endpoint)) as connection:
+        connection.request("GET", "/metrics")
+        return float(re.search(rb"\netcd_server_proposals_committed_total (.+)", connection.getresponse().read())[1])
 
 
 def end_lease(client: Client, etcd: EtcdProcess) -> None:

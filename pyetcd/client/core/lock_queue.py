@@ -179,8 +179,10 @@ class Candidate:
         response = await self._read_queue(request, newest=0)
         if response.succeeded:
             self.token = response.header.revision
-            return _last_in_queue(response)
-        self.token = response.responses[0].response_range.kvs[0].create_revision
+            if self._etcd3_key is None or not self._session.was_denied_etcd3_key:
+                return _last_in_queue(response)
+        else:
+            self.token = response.responses[0].response_range.kvs[0].create_revision
         return await self._predecessor()
 
     def guard(self) -> Comparison:
@@ -205,7 +207,8 @@ class Candidate:
     async def _read_queue(self, request: rpc.TxnRequest, newest: int) -> rpc.TxnResponse:
         """Send ``request`` with two reads before its operations: the queue's last key, and a lock of python-etcd3.
 
-        Keys that were created after the revision ``newest`` do not count, unless it is 0.
+        Keys that were created after the revision ``newest`` do not count, unless it is 0. etcd logs a warning for each
+        denied write, so after the session's first denial, a write omits the second read.
         """
         first, end = self._names.prefix_range(self._name)
         last = rpc.RangeRequest(
@@ -213,7 +216,7 @@ class Candidate:
             sort_order=rpc.RangeRequest.DESCEND, sort_target=rpc.RangeRequest.CREATE,
         )  # fmt: skip
         reads = [rpc.RequestOp(request_range=last)]
-        if self._etcd3_key is not None:
+        if self._etcd3_key is not None and not (request.success and self._session.was_denied_etcd3_key):
             reads.append(get(self._etcd3_key)(self._names))
         with_reads = rpc.TxnRequest(
             compare=request.compare, success=[*reads, *request.success], failure=request.failure
@@ -224,7 +227,7 @@ class Candidate:
         except errors.PermissionDenied:
             if self._etcd3_key is None:
                 raise
-            self._etcd3_key = None
+            self._etcd3_key, self._session.was_denied_etcd3_key = None, True
             return await self._read_queue(request, newest)
         for each in response.responses[1 : len(reads)]:
             # A candidate ahead in the queue may hold that key itself, to exclude python-etcd3 during a migration.
