@@ -6,10 +6,18 @@ from typing import Any
 
 from pyetcd.pb import mirror_pb2 as mirror
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.remote_cluster.auth import AUTH
+from pyetcd.remote_cluster.auth import AUTH, accepts_password_hashes
 from pyetcd.remote_cluster.client import ClusterClient
 
 BCRYPT_SALT_END = 29
+
+
+def can_replicate_users(prefix: bytes, source: ClusterClient, standby: ClusterClient | None = None) -> bool:
+    """Return whether a move can replicate users and roles. Without ``standby``, no request is sent.
+
+    A move with a prefix shares both clusters with others, and etcd 3.4 cannot be given a password hash.
+    """
+    return not (prefix or source.is_kine) and (standby is None or accepts_password_hashes(standby))
 
 
 def users_and_roles(source: ClusterClient) -> dict[str, Any]:

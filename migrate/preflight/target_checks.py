@@ -11,7 +11,6 @@ from pathlib import Path
 
 from pyetcd.base.log_interface import NO_LOG
 from pyetcd.grpc_client.key_ranges import prefix_range
-from pyetcd.remote_cluster.auth import accepts_password_hashes
 from pyetcd.remote_cluster.client import AccessSettings, ClusterClient
 from pyetcd.remote_cluster.endpoint_selection import explain_unusable
 from pyetcd.remote_cluster.recent_errors import ErrorTracker
@@ -19,6 +18,7 @@ from pyetcd.remote_cluster.versions import parse_version
 
 from ..compare.clusters import compare_auth
 from ..compare.hashes import equal_hashes
+from ..compare.users import can_replicate_users
 from ..compare.voters import compare_voters
 from ..engine.cluster_relation import may_be_same_cluster, same_cluster_error
 from ..engine.new_target import examine_target, require_not_kine
@@ -55,9 +55,7 @@ class MoveContext(Context):
 
     @property
     def replicates_users(self) -> bool:
-        if self.prefix or self.source.client.is_kine:
-            return False
-        return self.target is None or accepts_password_hashes(self.target.client)
+        return can_replicate_users(self.prefix, self.source.client, self.target.client if self.target else None)
 
     @property
     def running_target(self) -> ClusterFacts:

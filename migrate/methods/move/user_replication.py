@@ -16,14 +16,14 @@ from typing import Any
 import bcrypt
 from pyetcd.base.durable_files import write_atomically
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.remote_cluster.auth import AUTH, NO_USERS, AuthPoller, AuthStatus, accepts_password_hashes, auth_status
+from pyetcd.remote_cluster.auth import AUTH, NO_USERS, AuthPoller, AuthStatus, auth_status
 from pyetcd.remote_cluster.client import ClusterClient
 from pyetcd.remote_cluster.errors import ClusterUnavailable, WrongCluster
 from pyetcd.remote_cluster.recent_errors import EXPECTED_ERRORS, describe_error
 from pyetcd.remote_cluster.snapshot import DownloadInterrupted
 
 from ...compare.clusters import AuthState
-from ...compare.users import users_and_roles
+from ...compare.users import can_replicate_users, users_and_roles
 from ...errors import MigrateError
 from ...fencing.accounts import (
     NO_PASSWORD,
@@ -114,16 +114,16 @@ class UserReplication:
         return password
 
     def is_possible(self) -> bool:
-        """A move with a prefix shares both clusters with others, and etcd 3.4 cannot be given a password hash."""
         link = self._link
-        return not (link.options.prefix or link.source.client.is_kine) and accepts_password_hashes(link.standby.client)
+        return can_replicate_users(link.options.prefix, link.source.client, link.standby.client)
 
     # -- in the background -------------------------------------------------------------------------------------------
 
     def poll(self) -> None:
         link = self._link
         primary, standby = link.primary, link.standby
-        if link.options.prefix or link.source.client.is_kine or is_unavailable(primary.problems + standby.problems):
+        problems = primary.problems + standby.problems
+        if not can_replicate_users(link.options.prefix, link.source.client) or is_unavailable(problems):
             return
         try:
             polled = primary.name, *(self._pollers[each.name].status() for each in (primary, standby))
