@@ -24,6 +24,8 @@ VALUE_BYTES = 1000
 TXN_PUTS = 100
 PAGE_KEYS = 1000
 WATCHED_REVISIONS = 200
+WATCHES, LARGE_PUTS = 4, 256
+"""These are enough for each round to include rare work: etcd's garbage collection, and pyetcd's flushes."""
 TIMEOUT = 300
 CHANNEL_OPTIONS = [("grpc.max_receive_message_length", -1), ("grpc.enable_http_proxy", 0)]
 
@@ -89,11 +91,10 @@ class History(Workloads):
         return 1
 
     def watch_prefix(self, _: int, prev_kv: bool = False) -> int:
-        start = self.revision - WATCHED_REVISIONS + 1
-        self.watch(
-            WATCHED_REVISIONS * TXN_PUTS, key=PREFIX, range_end=PREFIX_END, start_revision=start, prev_kv=prev_kv
-        )
-        return 1
+        start, events = self.revision - WATCHED_REVISIONS + 1, WATCHED_REVISIONS * TXN_PUTS
+        for _ in range(WATCHES):
+            self.watch(events, key=PREFIX, range_end=PREFIX_END, start_revision=start, prev_kv=prev_kv)
+        return WATCHES
 
     def list_old_revision(self, number: int) -> int:
         starts = self.share(range(0, KEYS, PAGE_KEYS), number)
@@ -120,9 +121,9 @@ class History(Workloads):
         return 1
 
     def put_large_values(self, _: int) -> int:
-        for number in range(40):
+        for number in range(LARGE_PUTS):
             self.call("KV/Put", rpc.PutRequest(key=b"large/%d" % number, value=self.random.randbytes(512 << 10)))
-        return 40
+        return LARGE_PUTS
 
     def stm(self, _: int) -> int:
         return benchmark(self.endpoint, "--clients=50 --conns=5 stm --keys=10000 --total=1000", 1000).ops
@@ -146,9 +147,9 @@ WORKLOADS: dict[str, Callable[[History, int], int]] = {
     "HashKV": History.hash_kv,
     "Snapshot save": History.save_snapshot,
     "Compaction": History.compact,
-    "Put of 512 KiB": History.put_large_values,
     "Read-modify-write transaction (STM)": History.stm,
     "Metrics scrape": History.scrape_metrics,
+    "Put of 512 KiB": History.put_large_values,  # This comes last, because it defers the most work.
 }
 
 

@@ -98,6 +98,13 @@ def kubernetes_txn(server: Server, total: int) -> Load:
     return load(server.endpoint, f"txn {HUNDRED} --total={total} --keys=1000 --prefix=/registry/{uuid4().hex[:8]}/")
 
 
+RANDOM_KEYS = 100_000
+
+
+def random_reads(server: Server, total: int) -> Load:
+    return load(server.endpoint, f"get {HUNDRED} --total={total} --keys={RANDOM_KEYS} --prefix=random/")
+
+
 def h2load_of(method: str, message: bytes) -> Callable[[Server, int], Load]:
     return lambda server, total: h2load(server.endpoint, method, message, f"-n {total} -c 10 -m 10 -t 1")
 
@@ -131,6 +138,11 @@ SETTINGS: tuple[Setting, ...] = (
                 etcd_benchmark(f"{HUNDRED} range foo --consistency=s --total={{total}}"), 60000),
         ),
         prepare=put_foo,
+    ),
+    Setting(
+        "scattered",
+        (Row("range-random", "Read of a random key", random_reads, 60000),),
+        prepare=fill("random/", RANDOM_KEYS),
     ),
     Setting(
         "tls",

@@ -2,7 +2,7 @@
 
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from itertools import pairwise
+from itertools import pairwise, product
 from statistics import median
 from typing import NamedTuple, Self
 
@@ -34,16 +34,9 @@ class Ratio(NamedTuple):
         return self.low <= value <= self.high
 
 
-def turns(names: Collection[str], rounds: int) -> Iterator[tuple[int, str]]:
-    """Yield each name once in each round. The order alternates, so that no contestant always follows another."""
-    for number in range(rounds):
-        for name in sorted(names, reverse=bool(number % 2)):
-            yield number, name
-
-
 def alternate(names: Collection[str], rounds: int, measure: Callable[[str], float]) -> Samples:
     samples: Samples = {name: [] for name in names}
-    for _, name in turns(names, rounds):
+    for _, name in product(range(rounds), names):
         samples[name].append(measure(name))
     return samples
 
@@ -51,7 +44,7 @@ def alternate(names: Collection[str], rounds: int, measure: Callable[[str], floa
 def alternate_rows(names: Collection[str], rounds: int, measure: Callable[[str], Mapping[str, float]]) -> Rows:
     """Like ``alternate``, for a measurement with several titled figures."""
     rows: dict[str, Samples] = {}
-    for _, name in turns(names, rounds):
+    for _, name in product(range(rounds), names):
         for title, value in measure(name).items():
             rows.setdefault(title, {}).setdefault(name, []).append(value)
     return iter(rows.items())
@@ -62,10 +55,11 @@ def load_servers(
 ) -> tuple[Samples, dict[str, list[Load]]]:
     """Call ``run(name, round)`` in turns. Return the servers' CPU microseconds for each operation, and the results.
 
-    A round lasts until the next round of the same server, so it includes the work that the server defers.
+    A round lasts until the next round of the same server, so it includes the work that the server defers. The
+    order is fixed, so that each round also includes the same amount of idle time.
     """
     clocks, loads = defaultdict(list), defaultdict(list)
-    for number, name in turns(pids, rounds):
+    for number, name in product(range(rounds), pids):
         clocks[name].append(sum(map(cpu_seconds, pids[name])))
         loads[name].append(run(name, number))
     settle(*(pid for each in pids.values() for pid in each))

@@ -18,7 +18,7 @@ ROUND_DIVISOR = 8
 PUBLISHED = {
     "put-100": "Put",
     "put-1": "Put from a single client",
-    "range-l": "Linearizable read",
+    "range-random": "Linearizable read",
     "list-1000": "List of 1,000 keys",
     "txn-k8s": "Kubernetes transaction",
     "watch-fan-out": "Watch event, with 1,000 watchers of one key",

@@ -3,10 +3,11 @@
 import mmap
 import os
 import shutil
+from itertools import count
 from xml.etree import ElementTree
 
 from tests.bench import chart, measure, page, table
-from tests.bench.rounds import OURS, Ratio, turns
+from tests.bench.rounds import OURS, Ratio, alternate
 from tests.doc_pages import DOCS
 
 RESULTS = {
@@ -41,8 +42,9 @@ def test_change_in_the_machines_speed_between_rounds_leaves_the_ratio_unchanged(
     assert Ratio.of([1, 10, 100], [2, 20, 200]) == (0.5, 0.5, 0.5)
 
 
-def test_contestants_alternate_their_order():
-    assert list(turns("ab", 2)) == [(0, "a"), (0, "b"), (1, "b"), (1, "a")]
+def test_each_sample_is_paired_with_the_other_contestants_sample_of_the_same_round():
+    clock = count()
+    assert alternate("ab", 2, lambda _: next(clock)) == {"a": [0, 2], "b": [1, 3]}
 
 
 def test_runs_disagree_if_a_median_lies_outside_the_range_of_the_other_run():

@@ -1,4 +1,4 @@
-"""Run the backup benchmarks of docs/concepts/benchmarks.md: ``python -m tests.backup.bench [--only PART]``."""
+"""Run the backup benchmarks: ``python -m tests.backup.bench [--only PART]``."""
 
 from __future__ import annotations
 

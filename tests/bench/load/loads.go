@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"strings"
 	"sync"
 	"time"
@@ -54,6 +55,22 @@ func fill(o options) (report, error) {
 			begun := time.Now()
 			if _, err := client.Txn(context.Background()).Then(puts...).Commit(); err != nil {
 				return latencies, err
+			}
+			latencies = append(latencies, time.Since(begun))
+		}
+		return latencies, nil
+	})
+}
+
+func get(o options) (report, error) {
+	return fan(o, func(_ int, client *clientv3.Client) ([]time.Duration, error) {
+		var latencies []time.Duration
+		for range o.total / o.clients {
+			key, begun := fmt.Sprintf("%s%08d", o.prefix, rand.N(o.keySpace)), time.Now()
+			if answer, err := client.Get(context.Background(), key); err != nil {
+				return latencies, err
+			} else if len(answer.Kvs) == 0 {
+				return latencies, fmt.Errorf("the key %s is missing; run fill first", key)
 			}
 			latencies = append(latencies, time.Since(begun))
 		}

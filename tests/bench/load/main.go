@@ -1,6 +1,7 @@
 // A load generator for workloads that etcd's benchmark tool does not offer. It uses etcd's Go client.
 //
 //	load fill   Write many keys quickly, with 100 keys per transaction.
+//	load get    Read random keys that fill has written.
 //	load txn    Send the transactions of Kubernetes, which compare the mod revision and then put or get.
 //	load pace   Send small requests at a fixed rate. Their latency shows the stalls that other work causes.
 //	load gap    Send puts at a fixed rate, and measure the longest time between two acknowledged puts.
@@ -46,12 +47,12 @@ type report struct {
 }
 
 var loads = map[string]func(options) (report, error){
-	"fill": fill, "txn": kubernetesTxn, "pace": pace, "gap": gap, "aging": aging,
+	"fill": fill, "get": get, "txn": kubernetesTxn, "pace": pace, "gap": gap, "aging": aging,
 }
 
 func main() {
 	if len(os.Args) < 2 || loads[os.Args[1]] == nil {
-		log.Fatalf("usage: load fill|txn|pace|gap|aging [flags]")
+		log.Fatalf("usage: load fill|get|txn|pace|gap|aging [flags]")
 	}
 	var o options
 	flags := flag.NewFlagSet(os.Args[1], flag.ExitOnError)
