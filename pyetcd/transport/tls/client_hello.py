@@ -7,7 +7,7 @@ when a client is rejected.
 from __future__ import annotations
 
 import struct
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 HANDSHAKE, ALERT = 22, 21
 RECORD_HEADER_SIZE = 5
@@ -21,6 +21,8 @@ class ClientHello:
     versions: tuple[int, ...] = ()
     """The supported TLS versions as the client lists them, newest first. 0x0303 is TLS 1.2."""
     protocols: tuple[str, ...] = ()
+    has_session_id: bool = field(default=True, compare=False)
+    """Whether the client may be trying to resume a session of TLS 1.2."""
 
 
 def looks_like_tls(first: bytes) -> bool:
@@ -54,13 +56,14 @@ def _read(body: memoryview) -> ClientHello:
         return ClientHello()
     version = struct.unpack_from(">H", body, 4)[0]
     at = 38
+    has_session_id = body[at] > 0
     at += 1 + body[at]
     at += 2 + struct.unpack_from(">H", body, at)[0]
     at += 1 + body[at]
     extensions = _extensions(body, at)
     listed = extensions.get(_VERSIONS)
     versions = _numbers(listed[1:]) if listed else tuple(range(version, 0x0300, -1))
-    return ClientHello(_name(extensions.get(_SERVER_NAME)), versions, _protocols(extensions.get(_ALPN)))
+    return ClientHello(_name(extensions.get(_SERVER_NAME)), versions, _protocols(extensions.get(_ALPN)), has_session_id)
 
 
 def _extensions(body: memoryview, at: int) -> dict[int, bytes]:

@@ -1,7 +1,7 @@
 """OpenSSL contexts for a listener. A context is rebuilt when the certificate or the key changes on disk.
 
-Session resumption is disabled, so every connection is checked against the current certificates, CAs and revocation
-lists.
+A client with a certificate cannot resume a session, so every connection is checked against the current certificates,
+CAs and revocation lists.
 """
 
 from __future__ import annotations
@@ -48,8 +48,10 @@ class ServerContexts:
         self._ca_certs = read_ca_certs(info.trusted_ca_file) if info.trusted_ca_file else None
         self._context = self._new_context()
 
-    def current(self) -> ssl.SSLContext:
+    def current(self, *, without_sessions: bool = False) -> ssl.SSLContext:
         """Return the context for a new handshake.
+
+        Python cannot turn off the session cache of TLS 1.2, so ``without_sessions`` returns a new context.
 
         If the certificate file or the key file has become unusable, the error is logged and TLSError is raised.
         """
@@ -59,12 +61,12 @@ class ServerContexts:
             if pair != self._pair:
                 check_pair(*pair)
                 self._context, self._pair = self._new_context(), pair
+            return self._new_context() if without_sessions else self._context
         except TLSError as problem:
             missing = isinstance(problem, FileMissing)
             message = "failed to find peer cert files" if missing else "failed to create peer certificate"
             self._log.warn(message, cert_file=info.cert_file, key_file=info.key_file, error=str(problem))
             raise
-        return self._context
 
     def _new_context(self) -> ssl.SSLContext:
         info = self.info

@@ -86,8 +86,10 @@ class TLSPolicy:
             raise ClientRejected(unsupported_versions(hello.versions), ALERT_PROTOCOL_VERSION)
         if hello.protocols and not {"h2", "http/1.1"} & set(hello.protocols):
             raise ClientRejected(unsupported_protocols(hello.protocols), ALERT_NO_PROTOCOL)
+        uses_tls_1_3 = _NUMBERS["TLS1.3"] in self._versions.intersection(hello.versions)
+        may_resume = self._info.demands_certificate and hello.has_session_id and not uses_tls_1_3
         try:
-            return self._contexts.current()
+            return self._contexts.current(without_sessions=may_resume)
         except TLSError as problem:
             raise ClientRejected(str(problem), ALERT_INTERNAL_ERROR) from None
 

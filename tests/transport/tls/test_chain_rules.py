@@ -1,5 +1,6 @@
 """pyetcd and etcd accept the same unusual client certificates."""
 
+import socket
 import ssl
 import subprocess
 from contextlib import suppress
@@ -94,3 +95,22 @@ def test_client_is_served_only_if_etcd_serves_it_and_the_startup_check_agrees(na
     served = {side: is_served(server, chain, key) for side, server in sides.items()}
     assert served == dict.fromkeys(sides, name in ACCEPTED)
     assert bool(list(login_problems(info, chain, key))) == (name in REJECTED)
+
+
+@pytest.mark.parametrize("name", [next(iter(ACCEPTED)), "SHA-224"])
+def test_tls_1_2_client_that_offers_its_earlier_session_gets_the_same_verdict_again(name, world):
+    chains, sides, _ = world
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    context.maximum_version = ssl.TLSVersion.TLSv1_2
+    context.load_cert_chain(*chains[name][1:])
+    session = None
+    for _ in range(3):
+        plain, response = socket.create_connection(("127.0.0.1", sides["ours"].client_port), timeout=60), b""
+        with context.wrap_socket(plain, session=session) as connection:
+            session = connection.session
+            assert not connection.session_reused
+            with suppress(ConnectionError, ssl.SSLError):
+                connection.sendall(b"GET /version HTTP/1.0\r\n\r\n")
+                response = b"".join(iter(lambda: connection.recv(4096), b""))
+        assert (b"etcdserver" in response) == (name in ACCEPTED)
