@@ -1,6 +1,7 @@
 """etcd servers for tests, either inside the test process or as a subprocess (docs/guides/testing/pytest.md)."""
 
 import importlib
+import threading
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
@@ -44,13 +45,15 @@ _MODULES = {
     "Pods": "pyetcd.testing.kubernetes.nodes.pod_faults",
     "ResetFailed": "pyetcd.testing.kubernetes.resets",
 }
+_IMPORTING = threading.RLock()  # Threads that import these modules in different orders could deadlock.
 
 
 def _import_on_first_use(name: str) -> object:
     """The server and the control plane take most of a second to import, and many test suites need only one of them."""
     if name not in _MODULES:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    return getattr(importlib.import_module(_MODULES[name]), name)
+    with _IMPORTING:
+        return getattr(importlib.import_module(_MODULES[name]), name)
 
 
 def __dir__() -> list[str]:

@@ -21,3 +21,12 @@ def test_every_public_name_is_listed_and_importable():
 def test_server_class_does_not_import_what_only_others_need(name, unneeded):
     code = f"import sys; from pyetcd.testing import {name}; print(*sys.modules)"
     assert unneeded.isdisjoint(subprocess.check_output([sys.executable, "-c", code], text=True).split())
+
+
+def test_threads_can_use_all_names_for_the_first_time_at_once():
+    code = """
+from concurrent.futures import ThreadPoolExecutor
+from pyetcd import testing
+list(ThreadPoolExecutor(len(testing.__all__)).map(lambda name: getattr(testing, name), testing.__all__))
+"""
+    subprocess.run([sys.executable, "-c", code], check=True)
