@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
-from itertools import batched
 
 import grpc
 from pyetcd.pb import rpc_pb2 as rpc
@@ -17,7 +16,6 @@ from .results import RecoveryAction as Action
 from .results import RecoveryOutcome
 
 TXN = "/etcdserverpb.KV/Txn"
-READ_BATCH = 32
 KEY_ERRORS = (grpc.StatusCode.PERMISSION_DENIED, grpc.StatusCode.INVALID_ARGUMENT, grpc.StatusCode.NOT_FOUND)
 """Errors that affect only one key, such as a value that is too large. The recovery continues with the next key."""
 
@@ -45,10 +43,9 @@ class KeyRecovery:
 
     def run(self, keys: Iterable[KeyValue]) -> Iterator[RecoveryOutcome]:
         """Recover each key, and yield its outcome. Raises ClusterError or grpc.RpcError if the cluster fails."""
-        for kv, found in self._with_current_values(keys):
+        for kv in keys:
             try:
-                found = found or self.target.range(rpc.RangeRequest(key=kv.key))
-                action, detail = self._recover(kv, next(iter(found.kvs), None))
+                action, detail = self._recover(kv)
             except grpc.RpcError as error:
                 # gRPC's size limit has the same status code as a full database, which affects all keys.
                 if error.code() not in KEY_ERRORS and "larger than max" not in error_message(error):
@@ -56,18 +53,8 @@ class KeyRecovery:
                 action, detail = Action.FAIL, error_message(error)
             yield RecoveryOutcome(action, format_key(kv.key), detail)
 
-    def _with_current_values(self, keys: Iterable[KeyValue]) -> Iterator[tuple[KeyValue, rpc.RangeResponse | None]]:
-        """Read several keys with each request. A key comes with None if that failed, and must then be read alone."""
-        for batch in batched(keys, READ_BATCH, strict=False):
-            request = rpc.TxnRequest(success=[{"request_range": {"key": kv.key}} for kv in batch])
-            try:
-                responses = self.target.call(TXN, request, rpc.TxnResponse.FromString).responses
-            except grpc.RpcError:  # The user may not read one of the keys, or the server rejects the transaction.
-                yield from ((kv, None) for kv in batch)
-            else:
-                yield from zip(batch, (each.response_range for each in responses), strict=True)
-
-    def _recover(self, kv: KeyValue, current: KeyValue | None) -> tuple[Action, str]:
+    def _recover(self, kv: KeyValue) -> tuple[Action, str]:
+        current = next(iter(self.target.range(rpc.RangeRequest(key=kv.key)).kvs), None)
         if current is not None and current.value == kv.value:
             return Action.UNCHANGED, ""
         if current is not None and not self.overwrite:

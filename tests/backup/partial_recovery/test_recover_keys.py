@@ -15,7 +15,6 @@ from pyetcd.remote_cluster.client import ClusterClient
 from pyetcd.testing import Etcd
 from tests.backup.recorded import Recording, Source
 from tests.migrate.workload import Client
-from tests.servers import Server, command_under_test
 
 
 @pytest.fixture
@@ -74,21 +73,10 @@ def test_keys_of_kubernetes_objects_are_written_only_if_the_api_server_is_stoppe
 
 
 def test_recovery_does_not_overwrite_a_value_that_another_client_writes_concurrently(server, target, monkeypatch):
-    client, send = Client(server.endpoint), target.call
-    monkeypatch.setattr(target, "call", lambda *arguments: (send(*arguments), client.put(b"key", b"concurrent"))[0])
+    client, read = Client(server.endpoint), target.range
+    monkeypatch.setattr(target, "range", lambda request: (read(request), client.put(b"key", b"concurrent"))[0])
     (outcome,) = KeyRecovery(target, {}, overwrite=True).run([KeyValue(key=b"key", value=b"old")])
     assert (outcome.action, stored(client)) == ("fail", {b"key": b"concurrent"})
-
-
-@pytest.mark.parametrize("flags", [[], ["--max-txn-ops=10"]])
-def test_each_of_many_keys_gets_its_own_revision_even_if_the_server_limits_transactions(flags):
-    keys = [KeyValue(key=b"%03d" % number, value=b"%d" % number) for number in range(50)]
-    with Server(command_under_test(), None, flags) as server, closing(ClusterClient([server.endpoint])) as target:
-        client = Client(server.endpoint)
-        client.put(b"040", b"40")
-        actions = [each.action for each in KeyRecovery(target, {}).run(keys)]
-        assert actions == ["create"] * 40 + ["unchanged"] + ["create"] * 9
-        assert stored(client) == {kv.key: kv.value for kv in keys} and client.revision() == 51
 
 
 @pytest.mark.parametrize(("leased_keys", "ttls"), [("skip", []), ("permanent", [0, 0]), ("new-lease", [900, 900])])
