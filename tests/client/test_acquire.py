@@ -90,7 +90,7 @@ def test_standby_writes_nothing_while_it_waits_and_leaves_no_key_when_it_is_canc
 
 
 @pytest.mark.asyncio
-@pytest.mark.parametrize("requests", [1, 2])
+@pytest.mark.parametrize("requests", [1, 2, 3])
 async def test_cancellation_during_any_request_leaves_no_key(server, monkeypatch, requests):
     call, sent = Session.call, []
 

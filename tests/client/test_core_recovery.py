@@ -51,7 +51,7 @@ def test_waiter_whose_renewals_have_ended_joins_the_queue_again():
     run(candidate.open(10, None))
     member.work.pop().close()
     assert candidate.holds_lock and not lost
-    assert member.asked == ["LeaseGrant", "Txn", "LeaseRevoke", "LeaseGrant", "Txn"]
+    assert member.asked == ["LeaseGrant", "Txn", "Txn", "LeaseRevoke", "LeaseGrant", "Txn", "Txn"]
 
 
 @pytest.mark.parametrize(

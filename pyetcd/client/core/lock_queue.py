@@ -38,12 +38,6 @@ class Event(Protocol):
     def is_set(self) -> bool: ...
 
 
-def _last_in_queue(response: rpc.TxnResponse) -> rpc.RangeResponse | None:
-    found = response.responses[0].response_range
-    found.header.CopyFrom(response.header)
-    return found if found.kvs else None
-
-
 class Candidate:
     """One client's attempt to acquire a lock or win an election.
 
@@ -100,10 +94,9 @@ class Candidate:
             self._grant.keep_alive()
             self._check_open()
             self.key = self._name + f"{self._grant.id:x}".encode()
-            older = await self._enqueue()
-            while older:
+            self.token = await self._enqueue()
+            while older := await self._predecessor():
                 await self._wait_for_deletion(older, deadline)
-                older = await self._predecessor()
             self._check_open()
             self._check_lease()
         except errors.LeaseNotFound:
@@ -165,25 +158,24 @@ class Candidate:
         if not (await self._session.call(TXN, request, idempotent=True)).succeeded:
             raise LeaseLost("election: not leader")
 
-    async def _enqueue(self) -> rpc.RangeResponse | None:
-        """Join the queue for a lock or election by creating a key. Set ``token``, and return the ``_predecessor``.
+    async def _enqueue(self) -> int:
+        """Join the queue for a lock or election by creating a key, and return the key's create revision.
 
         If an interrupted earlier attempt has already created the key, the existing key is used.
         """
-        put = rpc.PutRequest(key=self._names.encode(self.key), value=self._value, lease=self._grant.id)
+        key = self._names.encode(self.key)
+        put = rpc.PutRequest(key=key, value=self._value, lease=self._grant.id)
         request = rpc.TxnRequest(
             compare=[(create_revision(self.key) == 0)(self._names)],
             success=[rpc.RequestOp(request_put=put)],
-            failure=[get(self.key)(self._names)],
+            failure=[rpc.RequestOp(request_range=rpc.RangeRequest(key=key))],
         )
-        response = await self._read_queue(request, newest=0)
-        if response.succeeded:
-            self.token = response.header.revision
-            if self._etcd3_key is None or not self._session.was_denied_etcd3_key:
-                return _last_in_queue(response)
-        else:
-            self.token = response.responses[0].response_range.kvs[0].create_revision
-        return await self._predecessor()
+        response = await self._session.call(TXN, request, idempotent=True, timeout=self._request_timeout())
+        return (
+            response.header.revision
+            if response.succeeded
+            else response.responses[0].response_range.kvs[0].create_revision
+        )
 
     def guard(self) -> Comparison:
         """Return the condition of ``held()``. It is false after a loss or a release, even if the key still exists."""
@@ -198,38 +190,33 @@ class Candidate:
         Return None if this client is first in the queue. Raises LeaseLost if this client's key was deleted, and
         IncompatibleLock if python-etcd3 holds the lock.
         """
-        request = rpc.TxnRequest(compare=[self._key_exists()(self._names)])
-        response = await self._read_queue(request, newest=self.token - 1)
-        if not response.succeeded:
-            raise LeaseLost("etcdserver: requested lease not found")
-        return _last_in_queue(response)
-
-    async def _read_queue(self, request: rpc.TxnRequest, newest: int) -> rpc.TxnResponse:
-        """Send ``request`` with two reads before its operations: the queue's last key, and a lock of python-etcd3.
-
-        Keys that were created after the revision ``newest`` do not count, unless it is 0. etcd logs a warning for each
-        denied write, so after the session's first denial, a write omits the second read.
-        """
         first, end = self._names.prefix_range(self._name)
-        last = rpc.RangeRequest(
-            key=first, range_end=end, max_create_revision=newest, limit=1, keys_only=True,
+        older = rpc.RangeRequest(
+            key=first, range_end=end, max_create_revision=self.token - 1, limit=1, keys_only=True,
             sort_order=rpc.RangeRequest.DESCEND, sort_target=rpc.RangeRequest.CREATE,
         )  # fmt: skip
-        reads = [rpc.RequestOp(request_range=last)]
-        if self._etcd3_key is not None and not (request.success and self._session.was_denied_etcd3_key):
-            reads.append(get(self._etcd3_key)(self._names))
-        with_reads = rpc.TxnRequest(
-            compare=request.compare, success=[*reads, *request.success], failure=request.failure
+        response = await self._read_queue(older)
+        if not response.succeeded:
+            raise LeaseLost("etcdserver: requested lease not found")
+        found = response.responses[0].response_range
+        found.header.CopyFrom(response.header)
+        return found if found.kvs else None
+
+    async def _read_queue(self, older: rpc.RangeRequest) -> rpc.TxnResponse:
+        """Send ``older`` if this candidate's key exists, and look for a lock of python-etcd3 in the same request."""
+        request = rpc.TxnRequest(
+            compare=[self._key_exists()(self._names)], success=[rpc.RequestOp(request_range=older)]
         )
-        method = TXN if request.success else READ_ONLY_TXN
+        if self._etcd3_key is not None:
+            request.success.append(get(self._etcd3_key)(self._names))
         try:
-            response = await self._session.call(method, with_reads, idempotent=True, timeout=self._request_timeout())
+            response = await self._session.call(READ_ONLY_TXN, request, timeout=self._request_timeout())
         except errors.PermissionDenied:
             if self._etcd3_key is None:
                 raise
-            self._etcd3_key, self._session.was_denied_etcd3_key = None, True
-            return await self._read_queue(request, newest)
-        for each in response.responses[1 : len(reads)]:
+            self._etcd3_key = None
+            return await self._read_queue(older)
+        for each in response.responses[1:]:
             # A candidate ahead in the queue may hold that key itself, to exclude python-etcd3 during a migration.
             if (found := each.response_range.kvs) and found[0].lease and not response.responses[0].response_range.kvs:
                 raise IncompatibleLock(

@@ -43,7 +43,6 @@ class Session:
         self.endpoints = list(endpoints)
         self.timeout = timeout
         self.has_credentials = login is not None
-        self.was_denied_etcd3_key = False  # see ``Candidate._read_queue``
         self.unused_locks = UnusedLocks(transport.now, caller)
         self.pending_revocations: list[int] = []  # lease IDs; see ``revoke_in_background``
         self._tokens = AuthTokenCache(transport, login, timeout)

@@ -117,9 +117,9 @@ BUGS = {
         ClientLease, "_time_for_requests", property(_until_after_the_expiry), "its `lost`"
     ),
     "outage-ends-an-observation": PlantedBug(
-        LeaderWatch, "_read_again", LeaderWatch._read, "Observer program ended", first_seed=198
+        LeaderWatch, "_read_again", LeaderWatch._read, "Observer program ended", first_seed=88
     ),
     "registration-returns-late": PlantedBug(
-        service_registration, "delay_after", lambda error, delays: next(delays), "the registry has", first_seed=161
+        service_registration, "delay_after", lambda error, delays: next(delays), "the registry has", first_seed=129
     ),
 }

@@ -58,9 +58,8 @@ def test_simultaneous_logins_at_two_members_after_a_pause_are_accepted():
 
 
 @LONG
-def test_transaction_that_is_pending_while_its_member_has_no_leader_is_sent_only_once(monkeypatch):
-    monkeypatch.setattr(world, "CLUSTER_OUTAGES", [outages.change_leader])
-    assert "change_leader" in "".join(run_seed(26, 3))
+def test_transaction_that_is_pending_while_its_member_has_no_leader_is_sent_only_once():
+    assert "change_leader" in "".join(run_seed(100222, 3))
 
 
 @LONG
