@@ -54,7 +54,11 @@ def suite_uses(
     conftests = [file for file in files if os.path.basename(file) == "conftest.py"]
     usage = _Usage(requests=set(config.getini("usefixtures")))
     tests = config.getini("python_functions")
-    providers, searched = {*_plugin_files(config), *_imported_files(conftests)}, set[str]()
+    importers = [(file, "*") for file in conftests]
+    importers += (
+        (file, name) for file in files for source in [_source(file)] for name in fixtures if name.encode() in source
+    )
+    providers, searched = {*_plugin_files(config), *_imported_files(importers)}, set[str]()
     while names := {*fixtures, *usage.dependents(fixtures)} - searched:  # A fixture can need one from another module.
         searched |= names
         for tree in _parse(providers, names):
@@ -133,9 +137,9 @@ def _plugin_files(config: pytest.Config) -> Iterator[str]:
                     yield getattr(sys.modules.get(name), "__file__", None) or ""
 
 
-def _imported_files(conftests: Iterable[str]) -> Iterator[str]:
-    """Yield the modules from which conftest.py files can get fixtures, also through other modules."""
-    pending = [(Path(each), "*") for each in conftests]
+def _imported_files(importers: Iterable[tuple[str, str]]) -> Iterator[str]:
+    """Yield the modules from which each file can get the named fixture, or any for "*", also through other modules."""
+    pending = [(Path(file), name) for file, name in importers]
     seen = set(pending)
     imports = cache(lambda file: list(_imports(file)))
     sources = cache(_source)
@@ -154,7 +158,7 @@ def _imported_files(conftests: Iterable[str]) -> Iterator[str]:
 
 def _imports(file: Path) -> Iterator[tuple[str, Path, str, str]]:
     """Yield the module, the directory for a relative import, the imported name, and the name that it gets."""
-    for node in (node for tree in _parse([str(file)], ["import", "pytest_plugins"]) for node in tree.body):
+    for node in (node for tree in _parse([str(file)], ["import", "pytest_plugins"]) for node in _statements(tree)):
         found = []
         match node:
             case ast.ImportFrom(module=module, level=level, names=names):
@@ -164,6 +168,11 @@ def _imports(file: Path) -> Iterator[tuple[str, Path, str, str]]:
                 found = [(module, file.parent, "*", "*") for module in _strings(node)]
         is_relative = getattr(node, "level", 0) > 0
         yield from (each for each in found if is_relative or each[0].partition(".")[0] not in _WITHOUT_USER_FIXTURES)
+
+
+def _statements(block: ast.Module | ast.Try) -> Iterator[ast.stmt]:
+    for node in block.body:
+        yield from _statements(node) if isinstance(node, ast.Try) else [node]
 
 
 def _module_files(name: str, directory: Path) -> Iterator[Path]:
