@@ -105,6 +105,7 @@ class CandidateProcess(ServerProcess):
         self.name = "pyetcd" if self.command == PYETCD else Path(self.command[0]).name
         self.start_seconds = START_SECONDS
         self._restored_files: set[Path] = set()
+        self._sockets: list[Path] = []
         if not self.has_placeholders:
             self.flags += (f"--listen-client-urls=unix://{CLIENT_SOCKET}", f"--listen-peer-urls=unix://{PEER_SOCKET}")
             self.cwd = _linked_directory(workspace.directory / "cwd")
@@ -176,7 +177,18 @@ class CandidateProcess(ServerProcess):
         """
         with connect(self.address) as channel:
             _, status = call_unary(channel, RPCS["KV.Range"], b"", [], RESPONSE_SECONDS)
-        return status.code not in ("Unavailable", "DeadlineExceeded")
+        if status.code in ("Unavailable", "DeadlineExceeded"):
+            return False
+        if self.cwd is not None:
+            directory = Path(self.address.removeprefix("unix:")).parent.resolve()
+            self._sockets = [directory / CLIENT_SOCKET, directory / PEER_SOCKET]
+        return True
+
+    def close(self) -> None:
+        """Also remove the sockets, which a wrapper script can have put outside the temporary directory."""
+        super().close()
+        for each in filter(Path.is_socket, self._sockets):
+            each.unlink()
 
 
 def _linked_directory(directory: Path) -> Path:

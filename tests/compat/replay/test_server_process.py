@@ -41,3 +41,10 @@ def test_server_that_its_wrapper_left_in_the_background_ends_with_the_replay():
         server = int(process.log_text())
         assert watchdog.running(server)
     eventually(lambda: not watchdog.running(server))
+
+
+def test_wrapper_that_changes_its_directory_leaves_no_socket_there(tmp_path):
+    command = ["sh", "-c", f'cd "{tmp_path}"; exec "$0" "$@"', str(require_tool("etcd"))]
+    with workspace() as place, CandidateProcess(command, place):
+        assert sum(each.is_socket() for each in tmp_path.iterdir()) == 2
+    assert not list(tmp_path.iterdir())
