@@ -88,7 +88,7 @@ def leader(a: Any, b: Any) -> None:
 
 
 def failover(a: Any, b: Any) -> None:
-    say("failover", a.manual_failover("a", "b"))
+    say("failover", a.manual_failover("a", "b", site=None))
     say("failover", poll_cluster(b, lambda cluster: cluster.failover and cluster.failover.candidate))
     say("failover", a.delete_leader(a.get_cluster().leader), wait_until(lambda: leader_of(b) is None))
     say("failover", bool(b.attempt_to_acquire_leader()), wait_until(lambda: leader_of(a) == "b"))
