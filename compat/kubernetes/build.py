@@ -16,8 +16,6 @@ from ..environment import cache_dir
 from ..result_types import NotRun
 
 MODULE = Path(__file__).with_name("go")
-NEWEST_MODULE = Path(__file__).with_name("go-newest")
-"""Pins the newest Kubernetes release, with which the release check tests the control plane fixtures."""
 TEST_PACKAGES = {
     "store": "pkg/storage/etcd3",
     "cacher": "pkg/storage/cacher",
@@ -28,25 +26,25 @@ TEST_PACKAGES = {
 DROP_IN = "pkg/storage/etcd3/testserver/test_server.go"
 
 
-def version(module: Path = MODULE) -> str:
-    """Return the pinned Kubernetes release, such as ``v1.37.2``."""
-    found = re.search(r"k8s\.io/kubernetes (v\S+)", (module / "go.mod").read_text())
+def version() -> str:
+    """Return the pinned Kubernetes release, such as ``v1.38.0``."""
+    found = re.search(r"k8s\.io/kubernetes (v\S+)", (MODULE / "go.mod").read_text())
     assert found is not None
     return found[1]
 
 
-def programs(module: Path = MODULE) -> Path:
-    """Return the directory with the Kubernetes programs that are tools of ``module``, building them if necessary.
+def programs() -> Path:
+    """Return the directory with the Kubernetes programs that are tools of ``go/go.mod``, building them if necessary.
 
     The first build takes half an hour on one core. Raises NotRun if Go is missing or the build fails. Cached binaries
     do not need Go.
     """
-    directory = cache_dir() / f"kubernetes-{version(module)}-{_digest('go.mod', 'go.sum', module=module)}"
+    directory = cache_dir() / f"kubernetes-{version()}-{_digest('go.mod', 'go.sum')}"
     with _build_once(directory) as todo:
         if todo:
-            packages = re.findall(r"k8s\.io/kubernetes/cmd/\S+", (module / "go.mod").read_text())
-            flags = _link_flags(version(module))
-            _go(module, "build", "-mod=readonly", "-ldflags", flags, "-o", f"{directory}/", *packages)
+            packages = re.findall(r"k8s\.io/kubernetes/cmd/\S+", (MODULE / "go.mod").read_text())
+            flags = _link_flags(version())
+            _go(MODULE, "build", "-mod=readonly", "-ldflags", flags, "-o", f"{directory}/", *packages)
     return directory
 
 
@@ -81,10 +79,10 @@ def _link_flags(release: str) -> str:
     )
 
 
-def _digest(*names: str, module: Path = MODULE) -> str:
+def _digest(*names: str) -> str:
     digest = hashlib.sha256()
     for name in names:
-        digest.update((module / name).read_bytes())
+        digest.update((MODULE / name).read_bytes())
     return digest.hexdigest()[:12]
 
 

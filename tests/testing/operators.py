@@ -22,7 +22,7 @@ HERE = Path(__file__).parent
 
 
 def main() -> int:
-    programs = Path(os.environ.get("KUBEBUILDER_ASSETS") or build.programs(build.NEWEST_MODULE))
+    programs = Path(os.environ.get("KUBEBUILDER_ASSETS") or build.programs())
     os.environ["KUBEBUILDER_ASSETS"] = str(programs)
     subprocess.run([programs / "kube-apiserver", "--version"], check=True)
     tests = subprocess.run([sys.executable, "-m", "pytest", "-p", "no:cacheprovider", str(HERE / "control_plane")])

@@ -2,7 +2,7 @@
 // can run against a server that is not embedded. For each client that a test requests, the package starts
 // $PYETCD_COMPAT_SERVER, which must be a command that accepts etcd's flags.
 //
-// The two exported functions have the signatures that the upstream tests call. embed.Config only carries settings.
+// RunEtcd has the signature that the upstream tests call. embed.Config only carries settings.
 package testserver
 
 import (
@@ -15,7 +15,6 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
-	"testing"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -34,8 +33,18 @@ const (
 // starting is locked from the time when free ports are chosen until the server listens on them.
 var starting sync.Mutex
 
-// NewTestConfig returns a configuration with a new data directory and free ports. Tests may modify it.
-func NewTestConfig(t testing.TB) *embed.Config {
+// T is a test, a benchmark or a test context of Kubernetes.
+type T interface {
+	zaptest.TestingT
+	Helper()
+	TempDir() string
+	Cleanup(func())
+	Fatal(...any)
+	Fatalf(string, ...any)
+}
+
+// defaultConfig returns a configuration with a new data directory and free ports.
+func defaultConfig(t T) *embed.Config {
 	t.Helper()
 	cfg := embed.NewConfig()
 	cfg.UnsafeNoFsync = true
@@ -48,13 +57,14 @@ func NewTestConfig(t testing.TB) *embed.Config {
 }
 
 // RunEtcd starts a server and returns a client that records its requests, as the upstream client does.
-// A nil cfg means NewTestConfig. The server is killed when the test ends, and its log is printed if the test failed.
-func RunEtcd(t testing.TB, cfg *embed.Config) *kubernetes.Client {
+// The changes can modify its configuration. It is killed when the test ends, and its log is printed if the test failed.
+func RunEtcd(t T, changes ...func(*embed.Config)) *kubernetes.Client {
 	t.Helper()
 	starting.Lock()
 	defer starting.Unlock()
-	if cfg == nil {
-		cfg = NewTestConfig(t)
+	cfg := defaultConfig(t)
+	for _, change := range changes {
+		change(cfg)
 	}
 	exited := start(t, cfg)
 	client := connect(t, cfg)
@@ -65,7 +75,7 @@ func RunEtcd(t testing.TB, cfg *embed.Config) *kubernetes.Client {
 	return client
 }
 
-func freeAddresses(t testing.TB) (client, peer url.URL) {
+func freeAddresses(t T) (client, peer url.URL) {
 	t.Helper()
 	var hosts [2]string
 	for i := range hosts {
@@ -105,7 +115,7 @@ func flags(cfg *embed.Config) []string {
 }
 
 // start starts the server, and returns a channel that is closed when the process exits.
-func start(t testing.TB, cfg *embed.Config) <-chan struct{} {
+func start(t T, cfg *embed.Config) <-chan struct{} {
 	t.Helper()
 	words := strings.Fields(os.Getenv(commandVariable))
 	if len(words) == 0 {
@@ -133,7 +143,7 @@ func start(t testing.TB, cfg *embed.Config) <-chan struct{} {
 	return exited
 }
 
-func connect(t testing.TB, cfg *embed.Config) *kubernetes.Client {
+func connect(t T, cfg *embed.Config) *kubernetes.Client {
 	t.Helper()
 	tls, err := cfg.ClientTLSInfo.ClientConfig()
 	if err != nil {
@@ -152,7 +162,7 @@ func connect(t testing.TB, cfg *embed.Config) *kubernetes.Client {
 }
 
 // awaitAnswer waits until a linearizable read succeeds. This replaces ReadyNotify of an embedded server.
-func awaitAnswer(t testing.TB, client *kubernetes.Client, exited <-chan struct{}) {
+func awaitAnswer(t T, client *kubernetes.Client, exited <-chan struct{}) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), startSeconds*time.Second)
 	defer cancel()
