@@ -15,8 +15,8 @@ from pyetcd.testing import Etcd
 from tests.grpc_client.strict_ssl import without_key_identifiers  # noqa: F401  # pytest fixture
 from tests.repository.source_files import ROOT, modules
 
-OWN_AUTHORITY = {"compat/kubernetes/api_client.py", "pyetcd/launch/kube_apiserver.py"}
-"""These modules connect to an API server that they have started, and trust only its certificate file."""
+OWN_AUTHORITY = {"pyetcd/launch/kube_apiserver.py"}
+"""This module connects to an API server that it has started, and trusts only its certificate file."""
 
 
 def http_status(url: str, context: ssl.SSLContext) -> int:
