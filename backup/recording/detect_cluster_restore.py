@@ -13,7 +13,14 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.kv_pb2 import Event
 from pyetcd.remote_cluster.client import ClusterClient
 from pyetcd.remote_cluster.errors import TimelineChanged
-from pyetcd.remote_cluster.identity_evidence import Evidence, Identity, LogPosition, RaftLog, Revision, judge_identity
+from pyetcd.remote_cluster.identity_evidence import (
+    CurrentRevision,
+    Evidence,
+    Identity,
+    LogPosition,
+    RaftLog,
+    judge_identity,
+)
 from pyetcd.remote_cluster.watch_reader import WatchReader
 
 from ..manifest import SourcePosition
@@ -102,7 +109,7 @@ class SourceGuard:
     def _position_evidence(self) -> Iterator[Evidence]:
         known, last = self.position, self._buffer.last
         header = self._source.range(rpc.RangeRequest(key=b"\0", count_only=True)).header
-        yield Revision(max(last, known.revision), header.revision)
+        yield CurrentRevision(max(last, known.revision), header.revision)
         status = self._source.status()
         if status.raftIndex and status.header.member_id == header.member_id:  # Another member may lag.
             found = LogPosition(header.revision, status.raftIndex)

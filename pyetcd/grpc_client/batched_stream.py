@@ -16,7 +16,7 @@ import grpc
 
 from .endpoints import Endpoint
 from .http2_connection import Http2Connection, describe_failure, request_headers
-from .response_parser import UNAVAILABLE, Call, CallEnded, Messages, UnparsableResponse
+from .response_parser import UNAVAILABLE, CallEnded, Http2Call, Messages, UnparsableResponse
 
 MAX_READ_BYTES = 1 << 20
 """The maximum number of bytes in one read."""
@@ -55,7 +55,7 @@ class BatchedStream:
             self._connection = Http2Connection(endpoint, context)
         except OSError as problem:
             raise CallEnded(UNAVAILABLE, describe_failure(problem)) from None
-        self._call = Call(messages)
+        self._call = Http2Call(messages)
         self._connection.open(self._call, request_headers(endpoint, path, metadata))
         self.send(request)
 

@@ -15,7 +15,7 @@ from hpack import Encoder
 from pyetcd.transport.http2 import frames
 
 from .endpoints import Endpoint
-from .response_parser import UNAVAILABLE, WINDOW, Call, CallEnded, ResponseParser, UnparsableResponse
+from .response_parser import UNAVAILABLE, WINDOW, CallEnded, Http2Call, ResponseParser, UnparsableResponse
 from .sockets import authority, open_socket
 
 CONNECT_SECONDS = 5.0
@@ -50,14 +50,14 @@ class Http2Connection:
     def has_free_stream(self) -> bool:
         return len(self._parser.calls) < self._parser.settings[frames.MAX_CONCURRENT_STREAMS]
 
-    def open(self, call: Call, headers: bytes) -> None:
+    def open(self, call: Http2Call, headers: bytes) -> None:
         """Start a call with the result of ``request_headers``. The connection must not be ending."""
         call.stream = self._next_stream
         self._next_stream += 2
         self._parser.calls[call.stream] = call
         self._parser.output += frames.header_frames(call.stream, headers, end_stream=False)
 
-    def send(self, call: Call, message: bytes, deadline: float, *, is_last: bool = False) -> bool:
+    def send(self, call: Http2Call, message: bytes, deadline: float, *, is_last: bool = False) -> bool:
         """Queue a request, unless the call has ended. Return False if flow control blocks it until the deadline."""
         parser, data, sent = self._parser, frames.PREFIX.pack(0, len(message)) + message, 0
         while sent < len(data) and call.status is None:
@@ -74,7 +74,7 @@ class Http2Connection:
             parser.output += frames.reset_frame(call.stream, frames.ErrorCode.CANCEL)
         return True
 
-    def _room(self, call: Call) -> int:
+    def _room(self, call: Http2Call) -> int:
         parser = self._parser
         return min(parser.window, parser.settings[frames.INITIAL_WINDOW_SIZE] + call.credit, frames.MIN_MAX_FRAME)
 
@@ -82,7 +82,7 @@ class Http2Connection:
         self._parser.has_ping_ack = False
         self._parser.output += frames.ping_frame(bytes(8))
 
-    def reset(self, call: Call, status: CallEnded) -> None:
+    def reset(self, call: Http2Call, status: CallEnded) -> None:
         self._parser.reset(call.stream, status)
 
     def wait_until(self, condition: Callable[[], object], deadline: float) -> bool:

@@ -17,7 +17,7 @@ import grpc
 
 from .endpoints import Endpoint
 from .http2_connection import CLOSED, CONNECT_SECONDS, Http2Connection, request_headers
-from .response_parser import OK, UNAVAILABLE, Call, CallBroken, CallEnded, CallRefused
+from .response_parser import OK, UNAVAILABLE, CallBroken, CallEnded, CallRefused, Http2Call
 
 MAX_CALLS = 1_000_000  # A connection has a limited number of stream IDs.
 SOCKET_TICK = 0.001  # The timeout of a socket is rounded up to a multiple of this.
@@ -28,7 +28,7 @@ class CallAbandoned(CallEnded):
     """The client has stopped waiting. The request can still arrive if it has left this machine."""
 
 
-class PendingCall(Call):
+class PendingCall(Http2Call):
     """Has the methods of grpcio's futures. Only ``exception`` sends the buffered requests and reads responses."""
 
     def __init__(self, connection: PipelinedCalls, deadline: float) -> None:

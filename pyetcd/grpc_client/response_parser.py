@@ -58,7 +58,7 @@ class Messages(Protocol):
     def next(self) -> bytes | None: ...
 
 
-class Call:
+class Http2Call:
     """One RPC. ``messages`` holds the unread responses, and ``status`` is None until the RPC ends."""
 
     def __init__(self, reader: Messages | None = None) -> None:
@@ -81,7 +81,7 @@ class ResponseParser:
     """
 
     def __init__(self) -> None:
-        self.calls: dict[int, Call] = {}
+        self.calls: dict[int, Http2Call] = {}
         self.output = bytearray(frames.PREFACE)
         self.output += frames.settings_frame({frames.INITIAL_WINDOW_SIZE: WINDOW}) + frames.window_frame(0, WINDOW)
         self.settings = {frames.INITIAL_WINDOW_SIZE: frames.DEFAULT_WINDOW, frames.MAX_CONCURRENT_STREAMS: 1 << 30}

@@ -44,15 +44,15 @@ from .endpoint_check import READS
 from .errors import ClusterError, ClusterUnavailable, MemberExited, UnverifiedCluster, WrongCluster
 from .identity_evidence import (
     ClusterId,
+    CurrentRevision,
     Evidence,
-    History,
     Identity,
     KeyDeletion,
     KeyWrite,
     LogPosition,
     NoKeys,
     RaftLog,
-    Revision,
+    SharedHistory,
     judge_identity,
 )
 from .member_discovery import MemberDiscovery
@@ -400,7 +400,7 @@ class ClusterIdentity:
             if found is None or found.cluster_id == self.cluster_id:
                 raise
             header = found
-        evidence = ClusterId(self.cluster_id, header.cluster_id), Revision(before, header.revision)
+        evidence = ClusterId(self.cluster_id, header.cluster_id), CurrentRevision(before, header.revision)
         self._require_unchanged(cluster, header, evidence)
         return header
 
@@ -425,7 +425,9 @@ class ClusterIdentity:
             yield NoKeys()
         # Hashing may time out. The next request detects a lost connection.
         with suppress(ClusterUnavailable, MemberExited):
-            yield History(self.shares_history(self.client.for_endpoint(cluster.endpoint, self.client.retry_timeout)))
+            yield SharedHistory(
+                self.shares_history(self.client.for_endpoint(cluster.endpoint, self.client.retry_timeout))
+            )
 
     def _raft_log(self, cluster: ClusterClient) -> RaftLog:
         return RaftLog(self._log_position, read_log_position(cluster))

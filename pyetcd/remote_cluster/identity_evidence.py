@@ -35,7 +35,7 @@ class ClusterId(NamedTuple):
     found: int
 
 
-class Revision(NamedTuple):
+class CurrentRevision(NamedTuple):
     known: int
     found: int
 
@@ -60,7 +60,7 @@ class NoKeys(NamedTuple):
     """Neither cluster has a known key, so the endpoint has no data that a write could damage."""
 
 
-class History(NamedTuple):
+class SharedHistory(NamedTuple):
     """The result of a comparison with a copy of the expected cluster's history, or None if none was possible."""
 
     is_shared: bool | None
@@ -78,7 +78,7 @@ class RaftLog(NamedTuple):
     may_lag: bool = True
 
 
-type Evidence = ClusterId | Revision | KeyWrite | KeyDeletion | NoKeys | History | RaftLog
+type Evidence = ClusterId | CurrentRevision | KeyWrite | KeyDeletion | NoKeys | SharedHistory | RaftLog
 
 
 def judge_identity(evidence: Iterable[Evidence]) -> Judgment:
@@ -91,7 +91,7 @@ def judge_identity(evidence: Iterable[Evidence]) -> Judgment:
         if reason := _contradiction(each):
             return Judgment(Identity.CHANGED, reason)
         match each:
-            case KeyWrite(is_found=True) | History(is_shared=True) | NoKeys():
+            case KeyWrite(is_found=True) | SharedHistory(is_shared=True) | NoKeys():
                 identity = Identity.SAME
     return Judgment(identity)
 
@@ -100,7 +100,7 @@ def _contradiction(evidence: Evidence) -> str:
     match evidence:
         case ClusterId(known, found) if known not in (None, found):
             return "the cluster IDs differ"
-        case Revision(reached, revision) if revision < reached:
+        case CurrentRevision(reached, revision) if revision < reached:
             return (
                 f"the server at this endpoint is at revision {revision}, but the expected cluster had already "
                 f"reached revision {reached}"
@@ -112,7 +112,7 @@ def _contradiction(evidence: Evidence) -> str:
             )
         case KeyDeletion(key, revision, mod_revision) if 0 < mod_revision < revision:
             return f"it still has the key {_text(key)}, which the expected cluster deleted at revision {revision}"
-        case History(is_shared=False):
+        case SharedHistory(is_shared=False):
             return "the endpoint's revision history does not match the history of the expected cluster"
         case RaftLog(LogPosition() as before, LogPosition() as now, may_lag):
             entries = now.raft_index - before.raft_index

@@ -51,7 +51,7 @@ def test_api_server_keeps_its_watch_caches_when_the_leader_is_killed(tmp_path, e
     with Cluster("ppp", tmp_path, election_ms=election_ms) as cluster:
         urls = ",".join(member.url for member in cluster.members.values())
         with KubeAPIServer(urls, program, tmp_path / "apiserver") as server:
-            api = Api(server.port, server.token, str(server.certificate))
+            api = Api(server)
             before = counters(api).caches
             kill_leaders(cluster, kills)
             eventually(lambda: api.call("POST", config_maps_path("default"), config_map("after"))[0] in (201, 409))

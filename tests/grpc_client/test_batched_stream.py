@@ -16,7 +16,7 @@ from pyetcd.grpc_client import batched_stream
 from pyetcd.grpc_client.batched_stream import BatchedStream
 from pyetcd.grpc_client.endpoints import Endpoint, parse_endpoints
 from pyetcd.grpc_client.https import https_context
-from pyetcd.grpc_client.response_parser import Call, CallEnded, ResponseParser
+from pyetcd.grpc_client.response_parser import CallEnded, Http2Call, ResponseParser
 from pyetcd.launch.certificates import Authority
 from pyetcd.transport.http2.frames import (
     CONTINUATION,
@@ -124,7 +124,7 @@ BEGIN = settings_frame({})
 @pytest.mark.parametrize("step", [1, 7, 1000])
 def test_split_and_padded_frames_are_parsed(step: int) -> None:
     parser = ResponseParser()
-    call = parser.calls[1] = Call()
+    call = parser.calls[1] = Http2Call()
     data = b"".join(
         (
             *(BEGIN, ping_frame(b"12345678")),

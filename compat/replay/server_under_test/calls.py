@@ -8,7 +8,7 @@ from pyetcd.conformance.case_format.case import Status
 from pyetcd.conformance.wire.client import to_status
 from pyetcd.grpc_client.endpoints import Endpoint
 from pyetcd.grpc_client.http2_connection import Http2Connection, request_headers
-from pyetcd.grpc_client.response_parser import Call, CallBroken, CallEnded
+from pyetcd.grpc_client.response_parser import CallBroken, CallEnded, Http2Call
 
 from ..comparison import OK
 
@@ -23,7 +23,7 @@ class ReplayedCall:
 
     def __init__(self, connection: Http2Connection, headers: bytes) -> None:
         self._connection = connection
-        self._call = Call()
+        self._call = Http2Call()
         self.messages = self._call.messages
         connection.open(self._call, headers)
 

@@ -78,7 +78,7 @@ def test_api_server_keeps_its_resource_versions_after_a_cutover_from_kine(kine: 
     )
     mirror = Mirror([kine.endpoint], tmp_path / "mirror")
     with KubeAPIServer(f"http://{kine.endpoint}", command, tmp_path / "kubernetes", flags) as server:
-        api = Api(server.port, server.token, str(server.certificate))
+        api = Api(server)
         try:
             for name in ("kept", "deleted"):
                 api.create(CONFIG_MAPS, {"metadata": {"name": name}})
