@@ -43,7 +43,12 @@ EVENTS = {"SIGKILL": kill, "SIGSTOP": freeze, "SIGTERM": terminate}
 
 
 def measure_outage(cluster: Cluster, event: Callable[[Cluster, str], AbstractContextManager[None]]) -> float:
-    leader = cluster.leader()
+    try:
+        leader = cluster.leader()
+    except AssertionError as error:  # The logs are about to be deleted.
+        for member in cluster.members.values():
+            error.add_note(f"{member.command} at {member.endpoint}: {member.log_text()[-2000:]}")
+        raise
     command = ["taskset", "-c", str(LOAD_CPU), TOOLS_DIRECTORY / "load", "gap", f"--endpoint={everywhere(cluster)}"]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as writing:
         assert writing.stdout.readline() == b"writing\n"
