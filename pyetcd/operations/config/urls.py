@@ -27,12 +27,13 @@ class Url(NamedTuple):
 
     @property
     def hostname(self) -> str:
-        return split_host_port(self.host)[0]
+        """The host without its port, or "" for a Unix socket."""
+        return "" if self.is_socket else split_host_port(self.host)[0]
 
     @property
     def port(self) -> int:
-        """The port number, or 0 if it is empty (``http://127.0.0.1:``)."""
-        return int(split_host_port(self.host)[1] or 0)
+        """The port number, or 0 if it is empty (``http://127.0.0.1:``) or the URL names a Unix socket."""
+        return 0 if self.is_socket else int(split_host_port(self.host)[1] or 0)
 
     @property
     def is_socket(self) -> bool:

@@ -27,7 +27,7 @@ class ConcurrentResolver:
     def __init__(
         self, hosts: Iterable[str], timeout: float = LOOKUP_TIMEOUT, resolve: Callable[[str], str] = resolve_host
     ) -> None:
-        self._hosts = {host for host in hosts if not _is_address(host)}
+        self._hosts = {host for host in hosts if host and not _is_address(host)}
         self._timeout = timeout
         self._resolve = resolve
         self._found: dict[str, str] = {}
