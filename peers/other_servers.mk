@@ -55,7 +55,7 @@ kine-verdict: $(VENV)/.installed-test backup-peers $(RELEASES)/kine-$(KINE_VERSI
 	@mkdir -p build
 	$(BIN)/python -m tests.conformance.other_servers kine '$(KINE_SERVER)' build/kine-run.html
 
-T4_VERSION := 1.8.1
+T4_VERSION := 1.8.2
 T4_SERVER := $(RELEASES)/t4-$(T4_VERSION) run --data-dir {data} --listen 127.0.0.1:{port} --metrics-addr 127.0.0.1:{peer}
 
 $(RELEASES)/t4-%:
