@@ -107,7 +107,13 @@ class ObjectRecovery:
         self._new_namespaces: set[str] = set()
         self._controller = ControllerWait()
         self._rejected_statuses: dict[ObjectID, Object] = {}
-        self.operator_kinds: set[str] = set()
+        self._exposed: list[ArchivedObject] = []
+        self._untouched: set[ObjectID] = set()
+
+    @property
+    def operator_kinds(self) -> set[str]:
+        """The kinds of the custom resources that this run writes separately from their status or their dependents."""
+        return {f"{each.id.kind}.{each.id.group}" for each in self._exposed if each.id not in self._untouched}
 
     def run(self) -> Iterator[RecoveryOutcome]:
         """Re-create the objects, and yield the outcome for each object.
@@ -136,6 +142,8 @@ class ObjectRecovery:
             except APIRequestRejected as error:
                 action, detail = Action.FAIL, str(error)
             self._hold_workloads(archived, action)
+            if action in (Action.UNCHANGED, Action.SKIP):
+                self._untouched.add(archived.id)
             if action == Action.FAIL and self._is_generated(archived):
                 # The label on the namespace tells the next run that it may replace the generated account.
                 postponed.pop(ObjectID("v1", "Namespace", "", archived.id.namespace), None)
@@ -305,10 +313,9 @@ class ObjectRecovery:
             return ""
 
     def _note_created(self, archived: ArchivedObject, *, is_marked: bool = True) -> None:
-        exposed = custom_owners(archived, self._selected)
+        self._exposed += custom_owners(archived, self._selected)
         if archived.is_custom and has_lasting_status(archived):
-            exposed.append(archived)
-        self.operator_kinds.update(f"{each.id.kind}.{each.id.group}" for each in exposed)
+            self._exposed.append(archived)
         if is_marked:
             self._unfinished.append(archived)
         if group_kind(archived) == CRD:

@@ -170,6 +170,16 @@ def test_deleted_namespace_and_custom_resource_definition_are_recovered_with_one
     assert cluster.recover(revision, "--namespace=shop", cluster.encryption).returncode == 0  # It creates nothing.
 
 
+def test_deleted_dependent_of_a_custom_resource_that_still_exists_is_recovered_while_operators_run(cluster):
+    before, revision = cluster.api.get(SECRET), cluster.archived_revision()
+    cluster.kubectl(f"delete secret {SECRET.name} --namespace=shop")
+    done = cluster.recover(revision, "--namespace=shop", cluster.encryption)
+    assert done.returncode == 0, done.stdout + done.stderr
+    after = cluster.api.get(SECRET)
+    assert user_fields(after) == user_fields(before)
+    assert after["metadata"]["ownerReferences"] == before["metadata"]["ownerReferences"]
+
+
 def test_recovery_replaces_a_changed_object_only_with_the_overwrite_option(cluster):
     revision = cluster.archived_revision()
     cluster.api.patch(SETTINGS, {"data": {"color": "red"}})
