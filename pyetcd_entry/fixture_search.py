@@ -7,6 +7,7 @@ import sys
 import warnings
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
+from copy import deepcopy
 from dataclasses import dataclass, field
 from fnmatch import fnmatch
 from functools import cache
@@ -42,6 +43,9 @@ class _Usage:
             found |= more
         return found
 
+    def needs(self, names: Collection[str]) -> bool:
+        return not self.requests.isdisjoint(self.dependents(names))
+
 
 def suite_uses(
     config: pytest.Config, arguments: list[str], fixtures: Collection[str], enabled_by: Mapping[str, str] | None = None
@@ -58,18 +62,59 @@ def suite_uses(
     importers += (
         (file, name) for file in files for source in [_source(file)] for name in fixtures if name.encode() in source
     )
-    providers, searched = {*_plugin_files(config), *_imported_files(importers)}, set[str]()
-    while names := {*fixtures, *usage.dependents(fixtures)} - searched:  # A fixture can need one from another module.
-        searched |= names
-        for tree in _parse(providers, names):
-            _read(tree, usage, ())
-    for tree in _parse(files, usage.dependents(fixtures)):
+    _read_providers({*_plugin_files(config), *_imported_files(importers)}, usage, fixtures)
+    for tree in _parse(files, {*fixtures, *usage.dependents(fixtures)}):
         _read(tree, usage, tests)
         usage.requests.update(*_read(tree, _Usage(), ()).fixtures.values())  # The suite's own fixtures have a purpose.
-    if not usage.requests.isdisjoint(usage.dependents(fixtures)):
+    if usage.needs(fixtures):
         return True
+    if not usage.fixtures.keys().isdisjoint(fixtures):  # The suite's own fixture may not apply to all of its tests.
+        others = _Usage({name: needed for name, needed in usage.fixtures.items() if name not in fixtures})
+        if any(scope.needs(fixtures) for scope in _scopes(config, files, others.dependents(fixtures))):
+            return True
     enabled = [name for name, needed in (enabled_by or {}).items() if needed in usage.fixtures]
     return bool(enabled) and suite_uses(config, arguments, [*fixtures, *enabled])
+
+
+def _read_providers(files: Collection[str], usage: _Usage, fixtures: Collection[str]) -> _Usage:
+    """Add those of ``files`` to ``usage`` that have to do with ``fixtures``."""
+    searched = set[str]()
+    while names := {*fixtures, *usage.dependents(fixtures)} - searched:  # A fixture can need one from another module.
+        searched |= names
+        for tree in _parse(files, names):
+            _read(tree, usage, ())
+    return usage
+
+
+def _scopes(config: pytest.Config, files: Collection[str], names: Collection[str]) -> Iterator[_Usage]:
+    """Yield the usage of each test function and class, with only those fixtures that pytest would offer to it."""
+    tests, plugins = config.getini("python_functions"), list(_plugin_files(config))
+    with_imports = cache(lambda conftest: [conftest, *_imported_files([(conftest, "*")])])
+
+    @cache
+    def inherited(conftests: tuple[str, ...]) -> _Usage:
+        providers = {*plugins, *(file for each in conftests for file in with_imports(each))}
+        return _read_providers(providers, _Usage(requests=set(config.getini("usefixtures"))), names)
+
+    for file in files:
+        if not any(Path(file).match(pattern) for pattern in config.getini("python_files")):
+            continue
+        above = inherited(tuple(each for path in Path(file).parents if (each := str(path / "conftest.py")) in files))
+        tree = next(_parse([file], {*names, *above.dependents(names)}), None)
+        if tree is None:
+            yield above
+            continue
+        units = [node for node in tree.body if isinstance(node, ast.ClassDef) or _is_test(node, tests)]
+        bases = {_name(base) for node in units for base in getattr(node, "bases", ())}
+        module = _read_providers({*_imported_files((file, name) for name in {*names, *bases})}, deepcopy(above), names)
+        for node in set(tree.body).difference(units):
+            _read(node, module, tests)
+        subclass = deepcopy(module)
+        for node in units:
+            if isinstance(node, ast.ClassDef) and node.name in bases:
+                _read(node, subclass, ())
+        for node in units:
+            yield _read(node, deepcopy(subclass if getattr(node, "bases", ()) else module), tests)
 
 
 def _suite_files(config: pytest.Config, arguments: list[str]) -> Iterator[str]:
@@ -208,8 +253,8 @@ def _parse(files: Iterable[str], words: Collection[str]) -> Iterator[ast.Module]
         yield tree
 
 
-def _read(tree: ast.Module, usage: _Usage, tests: Collection[str]) -> _Usage:
-    """Add a file to ``usage``. ``tests`` has the prefixes or patterns of test functions, and is empty for a plugin."""
+def _read(tree: ast.AST, usage: _Usage, tests: Collection[str]) -> _Usage:
+    """Add code to ``usage``. ``tests`` has the prefixes or patterns of test functions, and is empty for a plugin."""
     for node in ast.walk(tree):
         if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
             if decorator := next((each for each in node.decorator_list if _name(each).endswith("fixture")), None):
@@ -218,7 +263,7 @@ def _read(tree: ast.Module, usage: _Usage, tests: Collection[str]) -> _Usage:
                 usage.fixtures.setdefault(name, set()).update(_parameters(node), _requests_by_name(node))
                 if getattr(options.get("autouse"), "value", False):
                     usage.requests.add(name)
-            elif any(node.name.startswith(each) or fnmatch(node.name, each) for each in tests):
+            elif _is_test(node, tests):
                 usage.requests.update(_parameters(node))
         elif isinstance(node, ast.Call) and _name(node) == "parametrize" and node.args:
             is_direct = not any(each.arg == "indirect" for each in node.keywords)
@@ -227,6 +272,14 @@ def _read(tree: ast.Module, usage: _Usage, tests: Collection[str]) -> _Usage:
     if tests:
         usage.requests.update(_requests_by_name(tree))
     return usage
+
+
+def _is_test(node: ast.AST, tests: Collection[str]) -> bool:
+    return (
+        isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef)
+        and any(node.name.startswith(each) or fnmatch(node.name, each) for each in tests)
+        and not any(_name(each).endswith("fixture") for each in node.decorator_list)
+    )
 
 
 def _parameters(function: ast.FunctionDef | ast.AsyncFunctionDef) -> list[str]:

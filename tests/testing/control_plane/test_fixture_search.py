@@ -13,6 +13,9 @@ FIXTURE = "import pytest\n@pytest.fixture\ndef kube(control_plane_session): ..."
 AUTOUSE = FIXTURE.replace("fixture", "fixture(autouse=True)")
 INDIRECT = "def test_a(kube): ..."
 OWN = "import pytest\n@pytest.fixture\ndef control_plane(): ..."
+OWN_IN_CLASS = "class Base:\n @fixture\n def control_plane(self): ..."
+SUBCLASS = "class TestA(Base):\n def test_a(self, control_plane): ..."
+PARAMETER = "@mark.parametrize('control_plane', [True])\ndef test_own(control_plane): ..."
 
 
 @pytest.fixture
@@ -85,6 +88,32 @@ def test_each_way_to_request_the_fixture_hides_the_cluster(is_hidden, source):
 )
 def test_project_that_does_not_use_the_fixture_or_opts_out_keeps_its_cluster(is_hidden, files):
     assert not is_hidden(files)
+
+
+@pytest.mark.parametrize(
+    "files",
+    [
+        {"a/test_own.py": f"{OWN}\n{TEST}"},
+        {"a/test_own.py": f"from own import control_plane\n{TEST}", "a/own.py": OWN},
+        {"a/test_own.py": f"from own import *\n{TEST}", "../site/own.py": OWN},
+        {"a/test_own.py": PARAMETER},
+        {"a/test_own.py": f"pytestmark = mark.parametrize('control_plane', [True])\n{TEST}"},
+        {"a/test_own.py": f"{OWN_IN_CLASS}\n{SUBCLASS}"},
+        {"a/test_own.py": f"from own import Base\n{SUBCLASS}", "a/own.py": OWN_IN_CLASS},
+        {"a/conftest.py": OWN, "a/deeper/test_own.py": TEST},
+        {"conftest.py": "@fixture\ndef kube(control_plane): ...", "a/test_own.py": f"{OWN}\n{INDIRECT}"},
+    ],
+)
+def test_own_fixture_with_the_same_name_keeps_the_cluster_until_a_test_outside_its_scope_uses_the_name(
+    is_hidden, files
+):
+    assert not is_hidden({**files, "b/test_other.py": "def test_a(): ..."})
+    assert is_hidden({"b/test_other.py": INDIRECT if "conftest.py" in files else TEST})
+
+
+@pytest.mark.parametrize("own", [PARAMETER, f"{OWN_IN_CLASS}\n{SUBCLASS}"])
+def test_own_fixture_of_another_test_in_the_same_file_does_not_expose_the_cluster(is_hidden, own):
+    assert is_hidden({"test_a.py": f"{own}\n{TEST}"})
 
 
 @pytest.mark.parametrize("setting", ["control_plane_isolation = true", "usefixtures = control_plane"])
