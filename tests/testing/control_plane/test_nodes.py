@@ -108,6 +108,25 @@ def test_claims_of_a_stateful_set_are_bound_and_expanded(kube):
     kube.wait(claim, '"capacity":{"storage":"2Gi"}')
 
 
+def test_bound_claim_changes_once_more_only_if_the_scheduler_still_puts_off_its_pod(kube):
+    """A claim without a StorageClass keeps the Pod in the state in which a race of the scheduler can leave it."""
+    claims, missing = f"{CORE}/persistentvolumeclaims", {"storageClassName": "missing"}
+    for name in ("awaited", "never"):
+        kube.write(claims, {"metadata": {"name": name}, "spec": CLAIM | missing})
+    kube.pod(volumes=[{"name": each, "persistentVolumeClaim": {"claimName": each}} for each in ("awaited", "never")])
+    kube.wait(f"{CORE}/pods/web", "unbound immediate PersistentVolumeClaims")
+    events = f"{claims}?watch=1&timeoutSeconds=1&resourceVersion={kube.get(claims)['metadata']['resourceVersion']}"
+    kube.write(claims, {"metadata": {"name": "unused"}, "spec": CLAIM})
+    kube.wait(f"{claims}/unused", '"phase":"Bound"')
+    volume = {"capacity": {"storage": "1Gi"}, "accessModes": CLAIM["accessModes"], "hostPath": {"path": "/a"}}
+    volume |= missing | {"claimRef": {"namespace": "default", "name": "awaited"}}
+    kube.write("/api/v1/persistentvolumes", {"metadata": {"name": "a"}, "spec": volume})
+    assert poll(lambda: "wake-up" in kube.text(events), PATIENCE)
+    assert poll(lambda: "wake-up" not in kube.text(claims), PATIENCE)
+    changed = [json.loads(line)["object"]["metadata"] for line in kube.text(events).splitlines()]
+    assert [each["name"] for each in changed if "wake-up" in str(each.get("annotations"))] == ["awaited"]
+
+
 def test_claim_that_waits_for_its_consumer_is_bound_and_its_volume_is_deleted_with_it(kube):
     late = {"metadata": {"name": "late"}, "provisioner": "example.org/a", "volumeBindingMode": "WaitForFirstConsumer"}
     kube.write("/apis/storage.k8s.io/v1/storageclasses", late)

@@ -1,5 +1,7 @@
 """Stands in for a storage driver and a cloud's load balancer controller."""
 
+import time
+
 from pyetcd.testing.kubernetes.nodes.addresses import BALANCER_NETWORK, free_addresses
 from pyetcd.testing.kubernetes.nodes.connection import path_of
 from pyetcd.testing.kubernetes.nodes.step import Json
@@ -10,6 +12,8 @@ _CLASSES = "/apis/storage.k8s.io/v1/storageclasses"
 _IS_DEFAULT = "storageclass.kubernetes.io/is-default-class"
 _REQUESTED = "volume.kubernetes.io/storage-provisioner"
 """The controller manager sets this annotation once a claim needs a new volume."""
+_WAKE_UP = f"{DRIVER}/wake-up"
+_WAKE_UP_SECONDS = 3.0
 
 
 class Provisioner:
@@ -18,6 +22,7 @@ class Provisioner:
     def __init__(self, loop: WorkLoop) -> None:
         self._loop = loop
         self._addresses = free_addresses(BALANCER_NETWORK, self._used_addresses)
+        self._wake_up_at: dict[str, float | None] = {}
         loop.handle("persistentvolumeclaims", self._on_claim)
         loop.handle("persistentvolumes", self._on_volume)
         loop.handle("services", self._on_service)
@@ -32,6 +37,7 @@ class Provisioner:
 
     def _on_claim(self, key: str, claim: Json | None) -> None:
         if claim is None or "deletionTimestamp" in claim["metadata"]:
+            self._wake_up_at.pop(key, None)
             return
         spec, status, name = claim["spec"], claim["status"], f"pvc-{claim['metadata']['uid']}"
         size = {"storage": spec["resources"]["requests"]["storage"]}
@@ -41,6 +47,27 @@ class Provisioner:
         elif spec.get("volumeName") == name and status.get("capacity", size) != size and self._is_current(claim):
             self._loop.api.send("PATCH", f"/api/v1/persistentvolumes/{name}", {"spec": {"capacity": size}})
             self._loop.write_status("persistentvolumeclaims", claim, status | {"capacity": size})
+        if status.get("phase") == "Bound":
+            self._wake_up_scheduler(key, claim)
+        else:
+            self._wake_up_at.pop(key, None)
+
+    def _wake_up_scheduler(self, key: str, claim: Json) -> None:
+        """Add and remove an annotation once, if a Pod still waits for the claim some seconds after it was bound.
+
+        kube-scheduler 1.34 can retry the Pod before its own cache has the bound claim. It then tries again only after
+        five minutes, or when the claim changes.
+        """
+        metadata, path = claim["metadata"], path_of("persistentvolumeclaims", claim)
+        at = self._wake_up_at.setdefault(key, time.monotonic() + _WAKE_UP_SECONDS)
+        if _WAKE_UP in metadata.get("annotations", {}):
+            self._loop.api.send("PATCH", path, {"metadata": {"annotations": {_WAKE_UP: None}}})
+        elif at is not None and (delay := at - time.monotonic()) > 0:
+            self._loop.schedule("persistentvolumeclaims", key, delay)
+        elif at is not None:
+            if any(_waits_for(pod, metadata) for pod in self._loop.objects["pods"].values()):
+                self._loop.api.send("PATCH", path, {"metadata": {"annotations": {_WAKE_UP: ""}}})
+            self._wake_up_at[key] = None
 
     def _is_current(self, claim: Json) -> bool:
         """Check the cache before a write to another object, which would otherwise outlast a reset."""
@@ -82,3 +109,15 @@ class Provisioner:
     def _used_addresses(self) -> set[str]:
         balancers = (each["status"].get("loadBalancer", {}) for each in self._loop.objects["services"].values())
         return {entry.get("ip") for each in balancers for entry in each.get("ingress", ())}
+
+
+def _waits_for(pod: Json, claim: Json) -> bool:
+    """Return whether a Pod is unschedulable for unbound claims, and uses the claim whose metadata is ``claim``."""
+    if pod["spec"].get("nodeName") or pod["metadata"]["namespace"] != claim["namespace"]:
+        return False
+    used = (
+        each.get("persistentVolumeClaim", {}).get("claimName", f"{pod['metadata']['name']}-{each['name']}")
+        for each in pod["spec"].get("volumes", ())
+    )
+    messages = (each.get("message", "") for each in pod["status"].get("conditions", ()))
+    return claim["name"] in used and any("unbound immediate PersistentVolumeClaims" in each for each in messages)
