@@ -137,6 +137,8 @@ def move(cluster, folder, contents):
         closing(Move(cluster, target, folder, f"--seed={seed}", *login)) as moving,
     ):
         target.has_auth, target.has_alarm = cluster.has_auth, cluster.has_alarm
+        if cluster.has_auth:  # The members' scripts pass the same flag, with the key that the move creates.
+            target.flags += (f"--auth-token=jwt,priv-key={folder / 'jwt.key'},sign-method=HS256",)
         if not start_move(moving, target, seed):
             assert cluster.has_alarm and "NOSPACE" in moving.log_text(), moving.log_text()
             return REFUSED
