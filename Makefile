@@ -97,8 +97,9 @@ test-all: test-tools releases-if-go
 test-compiled: backup-peers test-tools releases kine-binary compiled
 	PYETCD_UNDER_TEST="'$(CURDIR)/build/compiled/bin/pyetcd'" $(TEST) $(BRIEF) $(PYTEST)
 
-test-release: backup-peers test-tools releases kine-binary current-haproxy .peers/helm3/bin/helm
-	$(TEST) --release -m release $(PYTEST)
+test-release: $(VENV)/.installed-dev backup-peers test-tools releases kine-binary current-haproxy .peers/helm3/bin/helm
+	$(RUN_TESTS) $(CACHE) --release -m idle $(PYTEST)
+	$(TEST) --release -m "release and not idle" $(PYTEST)
 
 release-check: $(VENV)/pyvenv.cfg
 	@$(BIN)/python -m tools.release_check --seed $(SEED) $(STAGES)

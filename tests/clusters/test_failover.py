@@ -15,11 +15,10 @@ from tests.clusters.cluster import ETCD_ELECTION_MS, Cluster, eventually
 from tests.go_programs import build_go_program
 from tests.migrate.held_clients.holding_proxy import GoClients
 from tests.migrate.kubernetes.apiserver import counters
-from tests.variants import further
 
 pytestmark = pytest.mark.all
 RECONNECT_SECONDS = 1.5  # After this delay, Go clients use the restarted member again, so the next kill affects them.
-KILLS = [(2500, 3), further(ETCD_ELECTION_MS, 20)]
+KILLS = [(2500, 3), pytest.param(ETCD_ELECTION_MS, 20, marks=[pytest.mark.release, pytest.mark.idle])]
 """The election timeout and the number of kills. With etcd's timeout, a busy machine can cause a split vote."""
 
 
