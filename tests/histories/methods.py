@@ -17,7 +17,7 @@ from tests.histories.events import History
 from tests.migrate.methods.move.move_process import Move
 from tests.migrate.methods.replace.harness import ReplaceCommand, command_lines
 from tests.migrate.migration_process import Mirror, run_subcommand
-from tests.servers import command_under_test
+from tests.servers import NotReady, command_under_test
 from tests.upstream_tools import require_tool
 
 KEPT, REFUSED = "kept", "refused"
@@ -122,7 +122,10 @@ def mirror(cluster, folder, contents):
 
 def start_move(moving, target, seed):
     """Start a seeded move and its target. Return whether the target follows the source."""
-    moving.start()
+    try:
+        moving.start()
+    except NotReady:
+        return False
     target.restore(seed, require_tool("etcdutl"))
     target.start()
     eventually(lambda: moving.process.poll() is not None or "revision" in moving.status(), PATIENCE)
@@ -140,7 +143,7 @@ def move(cluster, folder, contents):
         if cluster.has_auth:  # The members' scripts pass the same flag, with the key that the move creates.
             target.flags += (f"--auth-token=jwt,priv-key={folder / 'jwt.key'},sign-method=HS256",)
         if not start_move(moving, target, seed):
-            assert cluster.has_alarm and "NOSPACE" in moving.log_text(), moving.log_text()
+            assert cluster.has_alarm and "the source's NOSPACE alarm" in moving.log_text(), moving.log_text()
             return REFUSED
         if (outcome := _cut_over(cluster, moving.state)) == KEPT:
             check_members(target, target.pids(), contents)
