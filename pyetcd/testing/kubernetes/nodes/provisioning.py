@@ -55,8 +55,8 @@ class Provisioner:
     def _wake_up_scheduler(self, key: str, claim: Json) -> None:
         """Add and remove an annotation once, if a Pod still waits for the claim some seconds after it was bound.
 
-        kube-scheduler 1.34 can retry the Pod before its own cache has the bound claim. It then tries again only after
-        five minutes, or when the claim changes.
+        kube-scheduler 1.34 can miss the binding, probably because it retries the Pod before its own cache has the bound
+        claim. It then tries again only after five minutes, or when the claim changes.
         """
         metadata, path = claim["metadata"], path_of("persistentvolumeclaims", claim)
         at = self._wake_up_at.setdefault(key, time.monotonic() + _WAKE_UP_SECONDS)
