@@ -180,6 +180,19 @@ def test_deleted_dependent_of_a_custom_resource_that_still_exists_is_recovered_w
     assert after["metadata"]["ownerReferences"] == before["metadata"]["ownerReferences"]
 
 
+def test_overwriting_the_custom_resource_that_owns_a_deleted_object_requires_stopped_operators(cluster):
+    size, revision = cluster.api.get(DATABASE)["spec"]["size"], cluster.archived_revision()
+    cluster.api.patch(DATABASE, {"spec": {"size": size + 1}})
+    cluster.kubectl(f"delete secret {SECRET.name} --namespace=shop")
+    flags = ["--namespace=shop", "--overwrite", cluster.encryption]
+    refused = cluster.recover(revision, *flags)
+    assert refused.returncode == 1 and "pass --operators-stopped: Database.example.com" in refused.stderr
+    assert cluster.api.get(SECRET) is None and cluster.api.get(DATABASE)["spec"]["size"] == size + 1
+    done = cluster.recover(revision, *flags, "--operators-stopped")
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert cluster.api.get(SECRET) and cluster.api.get(DATABASE)["spec"]["size"] == size
+
+
 def test_recovery_replaces_a_changed_object_only_with_the_overwrite_option(cluster):
     revision = cluster.archived_revision()
     cluster.api.patch(SETTINGS, {"data": {"color": "red"}})
