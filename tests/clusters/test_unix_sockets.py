@@ -15,7 +15,7 @@ def member(folder, name, *earlier):
     return Server(command_under_test(), folder / name, flags)
 
 
-def test_members_with_socket_paths_as_peer_urls_start_and_replicate(tmp_path_factory):
+def test_members_with_socket_paths_as_peer_urls_replicate_before_and_after_a_crash(tmp_path_factory):
     folder = tmp_path_factory.mktemp("unix")  # A socket's path must be short.
     with member(folder, "a") as first:
         added = etcdctl(first.endpoint, "member", "add", "b", f"--peer-urls=unix://{folder}/b.sock")
@@ -23,3 +23,7 @@ def test_members_with_socket_paths_as_peer_urls_start_and_replicate(tmp_path_fac
         with member(folder, "b", "a") as second:
             assert etcdctl(first.endpoint, "put", "key", "value").stdout == b"OK\n"
             assert etcdctl(second.endpoint, "get", "key").stdout == b"key\nvalue\n"
+            first.kill()  # The socket file remains.
+            first.start()
+            assert etcdctl(second.endpoint, "put", "key", "newer").stdout == b"OK\n"
+            assert etcdctl(first.endpoint, "get", "key").stdout == b"key\nnewer\n"
