@@ -97,9 +97,11 @@ test-all: test-tools releases-if-go
 test-compiled: backup-peers test-tools releases kine-binary compiled
 	PYETCD_UNDER_TEST="'$(CURDIR)/build/compiled/bin/pyetcd'" $(TEST) $(BRIEF) $(PYTEST)
 
+# Status 5 means that PYTEST selects no test of that step.
 test-release: $(VENV)/.installed-dev backup-peers test-tools releases kine-binary current-haproxy .peers/helm3/bin/helm
-	$(RUN_TESTS) $(CACHE) --release -m idle $(PYTEST)
-	$(TEST) --release -m "release and not idle" $(PYTEST)
+	$(RUN_TESTS) $(CACHE) --release -m idle $(PYTEST); idle=$$?; \
+	  $(TEST) --release -m "release and not idle" $(PYTEST); others=$$?; \
+	  case $$idle$$others in 00 | 05 | 50) ;; *) exit 1 ;; esac
 
 release-check: $(VENV)/pyvenv.cfg
 	@$(BIN)/python -m tools.release_check --seed $(SEED) $(STAGES)
